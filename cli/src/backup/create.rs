@@ -12,6 +12,7 @@ use anyhow::Result;
 use clap::Args;
 use merganser_backup::{CreateOptions, Created, Error, Job, Outcome, Progress};
 use merganser_client::proto::RecordBackupRequest;
+use merganser_core::model::request::ResetCause;
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
@@ -162,9 +163,12 @@ fn show_part(job: Job<'_>, awaited: &[u32], progress: &Progress, output: Output)
 
 /// Says how many keys this process listed, and where the change logs could not be used.
 fn add_listings(progress: &Progress, json: &mut Value, output: Output) {
-    let mut listings = Vec::new();
+    let (mut listings, no_feed) = (Vec::new(), ResetCause::NoFeed.to_string());
     for (name, reason) in progress.full_listings.take() {
-        output.note(format_args!("note: all keys of {name} were listed, because {reason}"));
+        // Most keyspaces have no feed, and a scheduled backup should not remark on each of them.
+        if reason != no_feed {
+            output.note(format_args!("note: all keys of {name} were listed, because {reason}"));
+        }
         listings.push(json!({ "keyspace": name, "reason": reason }));
     }
     json["listed_keys"] = progress.listed_keys.get().into();

@@ -29,4 +29,14 @@ async fn an_increment_lists_only_changed_keys() {
     assert_eq!(values(&copy, [0_u8]).await, [b"old"]);
     assert_eq!(values(&copy, [1_u8]).await, [b"new"]);
     assert!(values(&copy, [2_u8]).await.is_empty());
+
+    site.run("keyspace create plain").await;
+    site.run("backup create saved --keyspace plain").await;
+    let mut command = tokio::process::Command::new(super::executable());
+    command.args(["backup", "create", "saved", "--keyspace", "plain"]).current_dir(&site.dir);
+    let output = command.env_clear().envs(site.environment.clone()).output().await.unwrap();
+    assert!(
+        output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("were listed"),
+        "{output:?}"
+    );
 }
