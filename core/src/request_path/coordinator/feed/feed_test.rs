@@ -675,3 +675,26 @@ fn a_backup_notices_a_trim() {
     assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::Trimmed]);
     assert!(backup.follow(&mut cluster, 0).0.is_empty());
 }
+
+#[test]
+fn a_backup_notices_an_undone_write() {
+    let mut cluster = lww(3);
+    let mut backup = backup(&mut cluster);
+    // These copies have every entry up to the cursor, but not the write, which the backup may have read.
+    let copies = cluster.disks.clone();
+    write(&mut cluster, 0, 0..1);
+    cluster.restore_disks(&copies);
+    cluster.run_for(5_000);
+    assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::OtherLogs]);
+}
+
+#[test]
+fn a_backup_notices_a_pause_of_the_feed() {
+    let mut cluster = lww(3);
+    let backup = backup(&mut cluster);
+    for (change_feed_ms, cause) in [(None, ResetCause::NoFeed), (Some(DAY_MS), ResetCause::OtherLogs)] {
+        cluster.update(Change { change_feed_ms: Some(change_feed_ms), ..Change::default() });
+        cluster.run_for(1_000);
+        assert_eq!(backup.clone().follow(&mut cluster, 0).0, [cause]);
+    }
+}
