@@ -441,12 +441,7 @@ impl History {
                 |later: &Dot| context.contains(*later) || retired.is_some_and(|dots| dots.contains(*later));
             let of_attempts =
                 self.attempts_of(*dot).iter().filter_map(|attempt| self.superseders.get(attempt));
-            // A resolution also replaces the expired versions that it has read, as a client's write does.
-            let replaces_attempt = |gone: &[Dot]| {
-                self.attempts_of(*dot).iter().any(|attempt| !lives(attempt) && gone.contains(attempt))
-            };
             later.iter().chain(of_attempts.flatten()).chain(self.retries_of(*dot)).any(is_known)
-                || self.passed_over.iter().any(|(by, gone)| is_known(by) && replaces_attempt(gone))
         };
         let within = expiring.iter().copied().filter(|dot| context.contains(*dot));
         within.filter(|dot| lives(dot) && !superseded(dot) && !self.knows_duplicate(*dot, context)).collect()

@@ -8,9 +8,10 @@
 //! derived from the request's mark, one for each rank below its own. They last through any number of writes. See
 //! `docs/decisions/retries.md`.
 
+use super::done::RETRY_WINDOW_MS;
 use super::mark::{RANK_BITS, RANK_MAX};
 use super::{DotSet, RequestMark, Siblings, Version};
-use crate::base::id::{ActorId, Dot};
+use crate::base::id::{ActorId, Dot, Millis};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The actor of the dots that stand for first attempts. It counts as dead, so tombstone GC retires them. That happens
@@ -124,6 +125,22 @@ impl Siblings {
             || context.covers_first_attempt(version)
             || (!context.is_empty()
                 && self.iter().any(|(dot, other)| is_duplicate(other) && context.contains(*dot)))
+    }
+
+    /// Returns the dots that a resolution of the values at `now` replaces. They leave out the attempts that have only
+    /// just expired, because replacing one would also remove a retry that expires later and was not merged.
+    pub(crate) fn resolved_at(&self, now: Millis) -> DotSet {
+        let mut dots = self.seen().clone();
+        for (dot, version) in self.iter() {
+            if let (Some(mark), Some(expires_at)) = (version.request, version.expires_at)
+                && version.duplicates(mark)
+                && version.is_expired(now)
+                && now < expires_at.after(RETRY_WINDOW_MS)
+            {
+                dots = dots.minus(&DotSet::only(*dot)).minus(&mark.earlier_attempts());
+            }
+        }
+        dots
     }
 
     /// Returns the live versions of whose request a write has replaced another attempt.

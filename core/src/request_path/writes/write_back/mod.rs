@@ -297,7 +297,8 @@ impl Writes {
     ) {
         debug_assert!(pre_read.quorum.is_ok(), "R3: an owner stores what it has read at a majority");
         let (live, entry) = (pre_read.state.live_at(pre_read.viewed_at), &pre_read.target.entry);
-        let (KeyState::Causal(siblings), Some(plugin)) = (live.as_ref(), entry.settings.policy.plugin())
+        let (KeyState::Causal(all), KeyState::Causal(siblings), Some(plugin)) =
+            (&pre_read.state, live.as_ref(), entry.settings.policy.plugin())
         else {
             return;
         };
@@ -318,7 +319,7 @@ impl Writes {
             _ => Shown::Nothing,
         });
         let context = Context {
-            seen: pre_read.state.seen(),
+            seen: all.resolved_at(pre_read.viewed_at),
             ..Context::of_state(&pre_read.state, pre_read.viewed_at, shown)
         };
         let inputs = match pre_read.state {
