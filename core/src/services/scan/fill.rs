@@ -49,6 +49,8 @@ impl<W> Leg<W> {
         }
         let with_values = self.wanted.show.bytes_max().is_some();
         let answers = std::mem::take(&mut self.answers);
+        let wall = self.wanted.wall;
+        let is_doubtful = |copies: &Copies| copies.may_be_collected(answers.len(), wall);
         let (mut joined, mut taken) = (Joined::new(&answers, &looked_at), 0);
         loop {
             taken += self.take_lone_values(&mut joined);
@@ -75,6 +77,15 @@ impl<W> Leg<W> {
                 || (self.wanted.gets_differing && !copies.are_equal(answers.len()))
             {
                 self.take_unsettled(storage_key, &copies);
+            } else if is_doubtful(&copies) && !self.seen_once.contains(&storage_key) {
+                // Between two replies, an outdated value may have been repaired and its tombstone collected. That
+                // can mislead only one of two successive rounds, so the next one begins at this key.
+                self.seen_once = joined.filter(|(_, it)| is_doubtful(it)).map(|(key, _)| key).collect();
+                self.seen_once.insert(storage_key.clone());
+                let position =
+                    if looked_at.backwards { storage_key::after(&storage_key) } else { storage_key };
+                self.wanted.range.advance_to(position);
+                return taken > 0 && self.must_end(ctx, place);
             } else {
                 self.take_key(ctx, storage_key, copies, answers.len());
             }

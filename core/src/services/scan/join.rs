@@ -55,6 +55,11 @@ impl Copies {
             && self.other_heads.iter().all(|head| digest(head) == digest(&self.record.head))
     }
 
+    /// Returns whether the key is live, but one of the `replicas` has no record of it.
+    pub(super) fn may_be_collected(&self, replicas: usize, wall: Millis) -> bool {
+        self.holders < replicas && self.sized(wall).is_some()
+    }
+
     /// Returns whether an atomic key has no round in progress, and needs none for its expiry.
     pub(super) fn is_quiescent(&self, wall: Millis) -> bool {
         matches!(codec::outline(&self.record.head), Ok(KeyState::Atomic(it)) if it.is_quiescent() && !it.has_expired(wall))

@@ -39,7 +39,7 @@ use crate::runtime::step::{self, Component, PageSize, StepContext, Tasks, Timer}
 use crate::services::anti_entropy::AntiEntropy;
 use bytes::Bytes;
 use read_ahead::ReadAhead;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The maximum number of scans in progress on one node, and separately of peers' scan requests.
@@ -157,6 +157,8 @@ struct Leg<W> {
     only_conflicts: bool,
     /// Whether the next round must read all keys, to confirm a conflict that only some replicas reported.
     must_confirm: bool,
+    /// The live keys that only some replicas held in the last round that had to be repeated.
+    seen_once: BTreeSet<Bytes>,
     /// The request of this round, if it only skips deleted and expired keys.
     skip: Option<Skip>,
     read_ahead: ReadAhead,
@@ -253,6 +255,7 @@ impl<W: Copy> Scans<W> {
             counts: Counts::default(),
             only_conflicts: false,
             must_confirm: false,
+            seen_once: BTreeSet::new(),
             skip: None,
             read_ahead: ReadAhead::default(),
             required: Requirement::of_any(0, Primaries::default()),
@@ -607,6 +610,8 @@ fn next_run(place: &Placement, wanted: &ScanRequest) -> (Range, Requirement) {
     (Range { to: end.min(range.to.clone()), ..range.clone() }, required)
 }
 
+#[cfg(test)]
+mod collection_test;
 #[cfg(test)]
 mod read_ahead_test;
 #[cfg(test)]

@@ -1,0 +1,52 @@
+//! Scenario tests of reads during which a deleted key is repaired and collected.
+
+use crate::base::id::RequestId;
+use crate::model::catalog::Policy;
+use crate::model::request::{Basis, Level, Operation, Outcome, Request, SCAN_BYTES_MAX, Scan, Show};
+use crate::model::storage_key;
+use crate::protocol::message::Message;
+use crate::scenario::Cluster;
+use crate::sizes_test::stored;
+
+/// Reads an outdated value at the coordinator, and the other replicas once they have collected its tombstone.
+fn read_across_collection(policy: Policy, key: &'static str, read: Operation) -> Outcome {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", policy);
+    cluster.wrote(1, Level::All, "v", Basis::Blind);
+    let mut outdated = cluster.disks[0].clone();
+    outdated.retain(|key, _| storage_key::parse_object(key).is_some());
+    assert_eq!(outdated.len(), 1);
+    let basis = Basis::Context(cluster.get(1, Level::All).context);
+    let outcome = cluster.request(1, Level::All, Operation::Delete { basis, request_id: RequestId([9; 16]) });
+    assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
+    let mut repaired = cluster.disks[0].clone();
+    repaired.retain(|key, _| outdated.contains_key(key));
+
+    cluster.disks[0].extend(outdated);
+    cluster.holds = |_, message| matches!(message, Message::Pages(..) | Message::Read { .. });
+    let request = Request::strict("k".into(), key.into(), Level::All, read);
+    let ticket = cluster.send(0, Request { timeout_ms: Some(60_000), ..request });
+    cluster.run();
+    assert_eq!(cluster.held.len(), 2);
+    cluster.disks[0].extend(repaired);
+    cluster.run_for(8_000);
+    assert!(stored(&cluster).is_empty());
+    cluster.release();
+    cluster.outcomes.remove(&ticket).expect("all replicas have replied")
+}
+
+#[test]
+fn a_slow_scan_revives_no_key() {
+    for (partition, backwards, show) in [
+        ("", false, Show::Keys),
+        ("", false, Show::Counts),
+        ("", false, Show::States { bytes_max: SCAN_BYTES_MAX / 2 }),
+        ("key", true, Show::Values { bytes_max: SCAN_BYTES_MAX }),
+    ] {
+        let scan = Operation::Scan(Scan { limit: 10, backwards, show, ..Scan::default() });
+        let outcome = read_across_collection(Policy::Siblings, partition, scan);
+        let Outcome::Scanned(page) = outcome else { panic!("{outcome:?}") };
+        assert!(page.pieces.is_empty() && page.states.is_empty() && page.counts.keys == 0, "{page:?}");
+        assert!(page.next.is_none());
+    }
+}
