@@ -2,10 +2,10 @@
 
 use crate::base::id::RequestId;
 use crate::model::catalog::Policy;
-use crate::model::request::{Basis, Level, Operation, Outcome, Request, SCAN_BYTES_MAX, Scan, Show};
+use crate::model::request::{Basis, Level, Operation, Outcome, Request, SCAN_BYTES_MAX, Scan, Show, Want};
 use crate::model::storage_key;
 use crate::protocol::message::Message;
-use crate::scenario::Cluster;
+use crate::scenario::{Cluster, named, values};
 use crate::sizes_test::stored;
 
 /// Reads an outdated value at the coordinator, and the other replicas once they have collected its tombstone.
@@ -48,5 +48,14 @@ fn a_slow_scan_revives_no_key() {
         let Outcome::Scanned(page) = outcome else { panic!("{outcome:?}") };
         assert!(page.pieces.is_empty() && page.states.is_empty() && page.counts.keys == 0, "{page:?}");
         assert!(page.next.is_none());
+    }
+}
+
+#[test]
+fn a_slow_get_revives_no_key() {
+    for policy in [Policy::Siblings, Policy::Lww, Policy::Lattice(named("join"))] {
+        let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+        let outcome = read_across_collection(policy, "key", get);
+        assert!(matches!(&outcome, Outcome::Got(reply) if values(reply).is_empty()), "{outcome:?}");
     }
 }

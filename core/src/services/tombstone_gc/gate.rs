@@ -65,9 +65,18 @@ impl GcMarkers {
     /// may hold a version that is dead by the time of the last reply, and the read would show it next to its
     /// successor. Returns `None` if the state is unchanged.
     pub(crate) fn filter_read(&self, storage_key: &Bytes, gathered: &KeyState) -> Option<KeyState> {
-        let KeyState::Causal(gathered) = gathered else { return None };
         let gc_marker = self.in_force(storage_key)?;
-        gc_marker.without_dead(gathered).map(KeyState::Causal)
+        match gathered {
+            KeyState::Causal(siblings) => gc_marker.without_dead(siblings).map(KeyState::Causal),
+            KeyState::Lww(_) | KeyState::Lattice(_) => {
+                // The agreed state stays, because its repair tells a replica that it has missed the `Close`.
+                let is_outdated = gc_marker.is_reaped()
+                    && !gc_marker.is_of(gathered)
+                    && gc_marker.filter(gathered) == Filtered::Covered;
+                is_outdated.then(|| KeyState::empty(gathered.kind()))
+            }
+            KeyState::Atomic(_) => None,
+        }
     }
 
     /// Returns whether the key's GC marker is closed, so that no node needs what it covers.
