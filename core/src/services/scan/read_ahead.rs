@@ -28,6 +28,8 @@ const SPARSE_RECORDS_MAX: usize = 32;
 const SPARSE_RUNS_MIN: usize = 2;
 /// A page that is expected to fill within fewer runs does not begin to read ahead.
 const RUNS_LEFT_MIN: usize = 32;
+/// Reading ahead asks nearly every member, so it must be expected to save a run for every so many of them.
+const MEMBERS_PER_RUN: usize = 8;
 /// How many arcs for each member are searched for nodes to ask. A node that this misses is asked later.
 const ARCS_PER_MEMBER: usize = 8;
 
@@ -175,7 +177,11 @@ impl<W> Leg<W> {
         let ReadAhead { buffers, joins, sparse_runs, .. } = &self.read_ahead;
         let lasts =
             |found: usize, left: usize| found.saturating_mul(RUNS_LEFT_MIN) <= left.saturating_mul(*joins);
-        let fills_slowly = lasts(self.found_keys, keys_left) && lasts(self.found_bytes, bytes_left);
+        // A few empty runs say little, so this estimate assumes that a key is about to be found.
+        let runs_left = keys_left.saturating_mul(*joins) / (self.found_keys + 1);
+        let fills_slowly = runs_left >= place.members.reachable.len() / MEMBERS_PER_RUN
+            && lasts(self.found_keys, keys_left)
+            && lasts(self.found_bytes, bytes_left);
         // A listing of conflicts skips most slots, so its runs only seem sparse.
         self.wanted.show != Show::Conflicts
             && !self.wanted.needs_own_copy
