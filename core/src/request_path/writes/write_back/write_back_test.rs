@@ -1,10 +1,12 @@
 //! Scenario tests of which node writes back a resolution (R3).
 
+use crate::base::id::RequestId;
 use crate::cluster::membership::MemberState;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::plugin::PluginCall;
-use crate::model::request::{Basis, Level};
+use crate::model::request::{Basis, Level, Operation, Outcome};
 use crate::model::target::Target;
+use crate::model::version::{KeyState, codec};
 use crate::protocol::event::Event;
 use crate::scenario::{Cluster, MockReply, named, union};
 
@@ -95,5 +97,32 @@ fn a_resolution_that_takes_until_another_owns_the_key_is_not_stored() {
         cluster.queue.push_back((node, Event::PluginDone { ticket, answer: union(call) }));
         cluster.run();
         assert_eq!(stored(&cluster, order), [0, u64::from(!comes_back), 0]);
+    }
+}
+
+#[test]
+fn an_expired_attempt_stays_and_repeats_no_write_back() {
+    let (mut cluster, order) = cluster();
+    let owner = order[0];
+    let put = Operation::Put {
+        value: "short".into(),
+        content_type: None,
+        basis: Basis::Blind,
+        request_id: RequestId([9; 16]),
+        ttl_ms: Some(u64::from(DELAY_MS) / 2),
+        base: None,
+        merge: Default::default(),
+    };
+    assert!(matches!(cluster.request(owner, Level::All, put), Outcome::Wrote(_)));
+    conflict(&mut cluster, owner, "x");
+    for _ in 0..3 {
+        cluster.run_for(1_000);
+        assert_eq!(cluster.get(owner, Level::All).siblings.len(), 1);
+        assert_eq!(stored(&cluster, order), [1, 0, 0]);
+    }
+    let target = Target::new(cluster.nodes[0].metadata_service.by_name("k").expect("it was made"), b"key");
+    for disk in &cluster.disks {
+        let state = codec::state(&disk[&target.storage_key]);
+        assert!(matches!(&state, Ok(KeyState::Causal(siblings)) if siblings.len() == 2), "{state:?}");
     }
 }
