@@ -253,6 +253,7 @@ impl AntiEntropy {
         }
         work.to = page.next.unwrap_or_else(|| work.end.clone());
         work.own.clear();
+        let mut is_whole = true;
         for (storage_key, record) in page.entries {
             let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
             match codec::outline_with_size(&record.head) {
@@ -264,11 +265,14 @@ impl AntiEntropy {
                 Ok(_) => {}
                 // Treat the key as absent, so that the peer sends its copy. The undecodable record is
                 // reported separately.
-                Err(_) => (work.sum, work.is_complete) = (None, false),
+                Err(_) => (work.sum, is_whole) = (None, false),
             }
         }
         let (slots, from, to) = (work.slots, work.from.clone(), work.to.clone());
         let keys = work.own.iter().map(|own| (own.key.clone(), own.digest)).collect();
+        if !is_whole {
+            self.mark_incomplete(id);
+        }
         // A state stored in a damaged range would stay hidden and be resent in every round. The rebuild
         // restores it instead.
         let mut unread = page.damaged;
@@ -290,6 +294,10 @@ impl AntiEntropy {
             Exchange::Differing { upto, heads, is_complete, .. } => {
                 if let Some((work, _)) = work_of(&mut self.rounds, id) {
                     work.is_complete &= is_complete;
+                }
+                // Before finalization no reply is marked as complete, so a missing mark says nothing.
+                if !is_complete && self.splits_ranges {
+                    self.mark_incomplete(id);
                 }
                 self.keys_answered(ctx, place, id, upto, heads);
                 self.next_run(ctx, id);

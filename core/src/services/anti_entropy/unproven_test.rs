@@ -123,6 +123,23 @@ fn a_remote_round_is_incomplete_without_a_state() {
 }
 
 #[test]
+fn a_remote_round_is_incomplete_without_a_head() {
+    let cluster = Cluster::in_datacenters(&["eu", "us"].map(|name| name.parse().unwrap()));
+    let mut cluster = rebuilding(cluster, Policy::Siblings);
+    cluster.holds = lists_keys;
+    advance_until(&mut cluster, |it| !it.held.is_empty());
+    let key = stored_item(&cluster, 1);
+    let intact = cluster.disks[0][&key].clone();
+    cluster.disks[0].get_mut(&key).expect("a record").head = Bytes::from_static(b"?");
+    cluster.release();
+    cluster.run_for(2_000);
+    assert!(cluster.nodes[1].is_rebuilding());
+    cluster.disks[0].insert(key, intact);
+    advance_until(&mut cluster, |it| !it.nodes[1].is_rebuilding());
+    cluster.assert_equal(KEYS);
+}
+
+#[test]
 fn a_round_ends_if_its_keyspace_is_dropped() {
     let mut cluster = rebuilding(Cluster::new(2), Policy::Siblings);
     advance_until(&mut cluster, |it| !it.nodes[1].is_rebuilding());
