@@ -85,6 +85,7 @@ pub struct Config {
     /// The rate limit for data that repair sends.
     pub repair_bytes_per_s: u64,
     /// Anti-entropy compares a slot with more keys than this by the sums of its parts, instead of listing it.
+    /// An `lww` write to such a slot reads its key's head.
     pub large_slot_keys: u64,
     /// The rate limit for data that this node sends during rebalancing, or pulls during a rebuild.
     pub transfer_bytes_per_s: u64,

@@ -259,6 +259,10 @@ impl Neighbours for ReplicaNeighbours<'_> {
         }
     }
 
+    fn large_leaf_generation(&self, target: &Target) -> Option<u8> {
+        self.anti_entropy.large_leaf_generation(self.config, target)
+    }
+
     fn leaf_written(&mut self, leaf: TreeWrite, is_ok: bool) {
         self.anti_entropy.written(self.config, leaf, is_ok);
     }

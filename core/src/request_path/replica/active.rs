@@ -21,6 +21,8 @@ pub(super) struct ActiveKey {
     /// The key's contribution to its Merkle leaf, as read or as of the last batch. `None` if the key was not
     /// read.
     pub(super) share: Option<Share>,
+    /// The contribution of an `lww` key before and after its draft is merged into it, if its head is known.
+    pub(super) merged_shares: Option<(Share, Share)>,
     /// The siblings of the local copy, as read or as of the last batch, if a write may leave some of them unchanged.
     pub(super) stored: Option<Siblings>,
     pub(super) jobs: Jobs,
@@ -84,6 +86,7 @@ impl ActiveKey {
             name,
             draft,
             share: None,
+            merged_shares: None,
             stored: None,
             jobs: Jobs::default(),
             operations: VecDeque::new(),

@@ -3,7 +3,7 @@
 //!
 //! Work on such a key waits. An incoming state that needs no acknowledgement is dropped, so that a hot key
 //! becomes idle; a later pass of the membership change repairs it. `lww` keys are unaffected, because they
-//! are written without being read.
+//! are merged into what is stored.
 
 use super::{ActiveKey, Neighbours, Replica};
 use crate::base::id::{KeyspaceId, OpId};

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! Many concurrent puts to one key therefore cost one join and one write. A slower join is written separately
-//! (see `operands`). An `lww` key skips the read, because storage keeps the maximum.
+//! (see `operands`). An `lww` key skips the read, because storage keeps the maximum. In a large slot, its
+//! head is read for the Merkle leaf (see `registers`).
 //!
 //! A replica never resolves siblings, and acknowledges a state only once its *durable* state covers it.
 //! Quorums and the effect of a client's write are in `writes`.
@@ -34,6 +35,7 @@ mod pass_on;
 mod pass_on_test;
 mod read;
 mod receive;
+mod registers;
 mod store;
 mod vote;
 
@@ -79,6 +81,8 @@ enum Task {
     Load(Bytes),
     /// The same for its head alone.
     LoadHead(Bytes),
+    /// Reading the head of the `lww` key with this storage key, before it is written.
+    RegisterHead(Bytes),
     PeerRead(PeerRead, (KeyspaceId, Slot)),
     /// Comparing the head at this storage key with a peer's digest.
     PeerHead(PeerRead, Bytes),
@@ -105,6 +109,10 @@ pub(crate) struct Replica {
     /// The active key that waits for each plugin call.
     calls: BTreeMap<OpId, Bytes>,
     backoffs: Backoffs,
+    /// The `lww` keys whose writes wait for their head, by storage key.
+    head_reads: BTreeMap<Bytes, registers::HeadRead>,
+    /// The same keys afterwards, until their last batch completes.
+    merging: BTreeMap<Bytes, registers::Merging>,
     /// For each import in progress, the slots whose keys must not be loaded.
     held_back: BTreeMap<OpId, Arc<[(KeyspaceId, Slot)]>>,
     tasks: Tasks<Task>,
@@ -113,7 +121,7 @@ pub(crate) struct Replica {
 
 impl Copies for Replica {
     fn is_busy(&self, storage_key: &Bytes) -> bool {
-        self.active.contains_key(storage_key)
+        self.active.contains_key(storage_key) || self.head_reads.contains_key(storage_key)
     }
 
     fn state(&self, storage_key: &Bytes) -> Option<&KeyState> {
@@ -181,6 +189,8 @@ impl Replica {
             Destination::Object => target.storage_key.clone(),
             Destination::Hints(primaries) => fallback_key(&target, primaries),
         };
+        // Tombstone GC must not remove an `lww` key ahead of a write that arrived earlier.
+        self.forget_head(ctx, components, &name);
         let mut active = match self.active.remove(&name) {
             Some(mut active) => {
                 active.draft.target.entry = target.entry;
@@ -299,9 +309,9 @@ impl Replica {
         }
     }
 
-    /// Returns the number of active keys.
+    /// Returns the number of keys that are active or wait for their head.
     pub(crate) fn in_flight(&self) -> usize {
-        self.active.len()
+        self.active.len() + self.head_reads.len()
     }
 
     /// Returns the storage keys that have work in progress, as local copies or as hints.

@@ -111,6 +111,9 @@ pub(crate) trait Neighbours {
         shares: Option<(Share, Share)>,
     ) -> (Option<WriteOp>, TreeWrite);
 
+    /// Returns the generation of a key's leaf, if the leaf is fresh and its slot is large.
+    fn large_leaf_generation(&self, target: &Target) -> Option<u8>;
+
     /// Reports that the batch with a leaf update is durable or has failed.
     fn leaf_written(&mut self, leaf: TreeWrite, is_ok: bool);
 

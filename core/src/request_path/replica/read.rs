@@ -68,6 +68,7 @@ impl Replica {
                 self.loaded(ctx, components, &name, state, value_bytes);
             }
             Some(Task::LoadHead(name)) => self.head_loaded(ctx, components, name, result),
+            Some(Task::RegisterHead(key)) => self.register_head_read(ctx, components, (ticket, key), result),
             Some(Task::PeerHead(read, key)) => {
                 self.compare_head(ctx, &components.cluster_view(), (read, key), result)
             }

@@ -206,7 +206,7 @@ impl Replica {
         register.draft.replace(state, None);
         register.draft.is_logged = !jobs::is_unlogged(&completions);
         register.completions = completions;
-        self.submit(ctx, components, &mut register, record, &[]);
+        self.submit_register(ctx, components, &mut register, record, &[]);
     }
 }
 

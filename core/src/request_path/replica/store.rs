@@ -31,7 +31,7 @@ pub(super) struct Batch {
 enum BusyKey {
     /// The named active key.
     Active(Bytes),
-    /// The `lww` key with this storage key, which was not read, and the record that is merged into it.
+    /// The `lww` key with this storage key, which was not loaded, and the record that is merged into it.
     Unread(Bytes, Box<Record>),
     /// No key, but the copy at this storage key is replaced.
     Replaced(Bytes),
@@ -78,6 +78,9 @@ impl Replica {
                     .push(Completion::Own { replication, actor: components.membership().actor() });
             }
             if draft.is_dirty() {
+                if active.share.is_none() && draft.destination == Destination::Object {
+                    return self.submit_register(ctx, components, active, record, &markers);
+                }
                 return self.submit(ctx, components, active, record, &markers);
             }
             self.mark(ctx, components, &draft.target, &markers);
@@ -197,6 +200,9 @@ impl Replica {
             return;
         };
         components.membership().state_stored();
+        if let BusyKey::Unread(key, _) = &busy_key {
+            self.register_written(key);
+        }
         if let Some(leaf) = leaf {
             components.leaf_written(leaf, is_ok);
             if let BusyKey::Active(key) | BusyKey::Unread(key, _) | BusyKey::Replaced(key) = &busy_key
@@ -260,12 +266,14 @@ impl Replica {
         self.register_writes().map(|(key, _)| key)
     }
 
-    /// Returns the storage key and record of each `lww` write in flight.
+    /// Returns the storage key and record of each `lww` write that is in flight or waits for a head.
     pub(super) fn register_writes(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
-        self.tasks.iter().filter_map(|task| match task {
+        let submitted = self.tasks.iter().filter_map(|task| match task {
             Task::Store(Batch { busy_key: BusyKey::Unread(key, record), .. }) => Some((key, &**record)),
             _ => None,
-        })
+        });
+        let waiting = self.head_reads.iter().flat_map(|(key, read)| read.records().map(move |it| (key, it)));
+        submitted.chain(waiting)
     }
 }
 
@@ -284,7 +292,7 @@ impl ActiveKey {
         let before = self.share;
         self.share = before
             .map(|_| state.map_or(Share::NONE, |state| Share::of(&target.key, state, record.body.len())));
-        let (leaf_op, leaf) = components.change_leaf(target, before.zip(self.share));
+        let (leaf_op, leaf) = components.change_leaf(target, before.zip(self.share).or(self.merged_shares));
         let (op, bound) = match (state, before) {
             (None, _) => (WriteOp::Remove { key }, None),
             (Some(_), Some(_)) => match self.change_alone() {

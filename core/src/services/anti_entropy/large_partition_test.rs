@@ -7,9 +7,12 @@ use crate::base::key;
 use crate::model::catalog::{Policy, Protocol};
 use crate::model::request::{Basis, Level, Operation, Outcome};
 use crate::model::storage_key;
+use crate::protocol::event::Effect;
 use crate::protocol::message::Message;
 use crate::scenario::Cluster;
 use bytes::Bytes;
+use std::cell::Cell;
+use std::rc::Rc;
 
 const KEYS: usize = 1_200;
 const LARGE_SLOT_KEYS: u64 = 32;
@@ -57,6 +60,67 @@ fn a_large_partition_is_read_once_and_then_only_where_it_was_written() {
         // Each node reads all keys once, when the slot first differs.
         assert!(read.iter().filter(|heads| **heads > KEYS / 4).count() <= 2, "{read:?}");
     }
+}
+
+/// Counts the reads of single heads on all nodes from now on.
+fn count_head_reads(cluster: &mut Cluster) -> Rc<Cell<usize>> {
+    let count = Rc::new(Cell::new(0));
+    let shared = count.clone();
+    cluster.watcher = Box::new(move |_, effect| {
+        shared.set(shared.get() + usize::from(matches!(effect, Effect::ReadHead { .. })));
+    });
+    count
+}
+
+#[test]
+fn steady_lww_writes_read_one_head_each() {
+    const WRITES: usize = 100;
+    let mut cluster = filled(Policy::Lww);
+    cluster.heads_read.clear();
+    cluster.exchanges.clear();
+    let single = count_head_reads(&mut cluster);
+    for nth in 0..WRITES {
+        // Every other key is new.
+        cluster.write(nth / 2 % 2, Level::Count(2), &item(23 * nth), "longer");
+        assert!(cluster.nodes.iter().all(|node| node.anti_entropy.stale_leaves() == 0));
+        cluster.advance(300);
+    }
+    let scanned: usize = cluster.heads_read.values().sum();
+    println!("{WRITES} writes to 2 replicas: {} heads read, {scanned} scanned", single.get());
+    assert_eq!((single.get(), scanned), (2 * WRITES, 0));
+    assert!(cluster.exchanges.iter().any(|it| matches!(it, Exchange::Same { .. })));
+    cluster.assert_equal(KEYS + WRITES / 2);
+
+    cluster.write(0, Level::Count(2), b"in a small slot", "v");
+    cluster.rounds(1);
+    cluster.write(0, Level::Count(2), b"in a small slot", "w");
+    assert_eq!(single.get(), 2 * WRITES);
+}
+
+#[test]
+fn overlapping_lww_writes_share_a_head() {
+    let mut cluster = filled(Policy::Lww);
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+    for value in ["a", "bb", "ccc"] {
+        cluster.write(0, Level::One, &item(0), value);
+    }
+    let single = count_head_reads(&mut cluster);
+    // The oldest write arrives last, and loses.
+    cluster.held.rotate_left(1);
+    cluster.release();
+    cluster.advance(1);
+    assert_eq!((single.get(), cluster.nodes[1].anti_entropy.stale_leaves()), (1, 0));
+    cluster.assert_equal(KEYS);
+}
+
+#[test]
+fn an_unreadable_head_does_not_stop_an_lww_write() {
+    let mut cluster = filled(Policy::Lww);
+    let key = storage_key::object(cluster.nodes[0].catalog().keyspaces["k"].id, &item(1));
+    cluster.damage[1].push((key.clone(), storage_key::after(&key)));
+    cluster.write(0, Level::Count(2), &item(1), "v");
+    assert_eq!(cluster.nodes[1].anti_entropy.stale_leaves(), 1);
+    cluster.assert_equal(KEYS + 1);
 }
 
 #[test]

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A *fresh* leaf is the sum over what the disk holds once all writes in flight are done. A leaf becomes
-//! *stale* through a write whose previous state is unknown (an `lww` put), or through a failed write. A
-//! rescan *settles* the leaf, making it fresh again, only if no write to the leaf was in flight when it began
+//! *stale* through a write whose previous state is unknown (an `lww` put in a small slot), or through a failed write.
+//! A rescan *settles* the leaf, making it fresh again, only if no write to the leaf was in flight when it began
 //! and none arrived since. Only then did it read exactly the keys that the leaf covers.
 //!
 //! A fresh leaf may lack its slot counts. That does not affect comparisons, and a rescan restores them.
@@ -67,6 +67,8 @@ struct Leaf {
     stale: bool,
     /// Whether the leaf is marked stale on disk, or will be before any write submitted from now on.
     marked: bool,
+    /// How often a rescan has changed the leaf. It may wrap, because it is compared only across one read of a head.
+    generation: u8,
 }
 
 /// The effect of one write on a leaf, held until the write completes.
@@ -138,6 +140,11 @@ impl Tree {
         self.leaf(slot).map_or(Some(SlotCounts::NONE), |leaf| {
             (!leaf.stale && !leaf.counts_unknown).then_some(leaf.counts)
         })
+    }
+
+    /// Returns the generation of a fresh leaf. While it is the same, the leaf has not been stale.
+    pub(crate) fn generation(&self, slot: Slot) -> Option<u8> {
+        self.leaf(slot).filter(|leaf| !leaf.stale).map(|leaf| leaf.generation)
     }
 
     /// Returns an estimate of the number of keys in a slot, even if its leaf is stale.
@@ -272,6 +279,7 @@ impl Tree {
         (leaf.counts, leaf.counts_unknown) = (counts, false);
         leaf.marked = false;
         leaf.set(whole, sum, false);
+        leaf.generation = leaf.generation.wrapping_add(1);
         leaf.in_flight += 1;
         // This record supersedes all earlier records of the leaf.
         let record = LeafRecord { from: 0, to: leaf.writes, sum, counts: Some(counts), stale: false };

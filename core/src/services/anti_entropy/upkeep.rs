@@ -66,6 +66,13 @@ impl AntiEntropy {
         self.leaf_of_write(target, None)
     }
 
+    /// Returns the generation of a key's leaf, if the leaf is fresh and its slot is too large to rescan after writes.
+    pub(crate) fn large_leaf_generation(&self, config: &Config, target: &Target) -> Option<u8> {
+        let tree = self.trees.get(&target.entry.id).filter(|_| self.loaded)?;
+        let slot = target.token.slot();
+        tree.generation(slot).filter(|_| tree.last_known_keys(slot) > config.large_slot_keys)
+    }
+
     fn leaf_of_write(&mut self, target: &Target, change: Option<Change>) -> (Option<WriteOp>, TreeWrite) {
         let (op, write) = self.leaf_of_slot(target.entry.id, target.token.slot(), change);
         (op, TreeWrite { key: Some(target.storage_key.clone()), ..write })
