@@ -42,6 +42,9 @@ pub enum Error {
     /// A comparison was asked for before these parts had imported their keys.
     #[error("the parts {0:?} have not imported their keys yet")]
     NotImported(Vec<u32>),
+    /// This keyspace is empty, although parts of the job have imported keys.
+    #[error("keyspace {0} was dropped or lost its keys after this job had imported them")]
+    ImportsGone(String),
     /// The store replaced an object that it was told only to create.
     #[error("the store does not support conditional writes")]
     NoConditionalWrites,

@@ -222,7 +222,24 @@ fn a_repeated_part_hides_no_loss() {
         fake.compare(&manifest, jobs[0]).unwrap();
         let outcome = fake.compare(&manifest, jobs[1]).unwrap();
         assert!(matches!(outcome, Outcome::Finished(restored) if restored.has_losses == is_damaged));
+        let repeated = fake.compare(&manifest, jobs[0]).unwrap();
+        assert_eq!(repeated, if is_damaged { outcome } else { Outcome::FinishedEarlier });
     }
+}
+
+#[test]
+fn a_dropped_keyspace_needs_a_new_job() {
+    let fake = Fake::default();
+    let manifest = fake.back_up(0..40, 1).unwrap().manifest;
+    let (repository, restore) = (fake.repository(), restore(&manifest));
+    now(repository.import_part(&fake, &restore, job("a", 0, 2), None)).unwrap();
+    fake.restored.take();
+    for index in [1, 0] {
+        let outcome = now(repository.import_part(&fake, &restore, job("a", index, 2), None));
+        assert!(matches!(outcome, Err(Error::ImportsGone(_))));
+    }
+    now(repository.import_part(&fake, &restore, job("b", 0, 1), None)).unwrap();
+    assert_eq!(fake.restored, fake.source);
 }
 
 #[test]

@@ -18,6 +18,7 @@ const ATTEMPTS_MAX: usize = 3;
 /// What the parts that restore one keyspace have agreed on.
 struct Rounds {
     began_ms: u64,
+    is_finished: bool,
     imports: Reports,
     listings: Reports,
 }
@@ -67,9 +68,18 @@ impl<S: Store> Repository<S> {
         job: Job<'_>,
         salvage: Salvage<'_>,
     ) -> Result<Outcome<Restored>, Error> {
-        let Some(Rounds { began_ms, imports, .. }) = self.join(cluster, restore, job, salvage).await? else {
+        let Rounds { began_ms, is_finished, imports, .. } = self.join(cluster, restore, job, salvage).await?;
+        if is_finished {
             return Ok(Outcome::FinishedEarlier);
-        };
+        }
+        // Every part checks this before it imports, so a keyspace that was created again stays empty.
+        let (reported, total) = self.imported(&imports, began_ms).await?;
+        if total.keys > 0
+            && is_empty(cluster, restore).await?
+            && !reported.equals(&Tally::new(began_ms), cluster.now_ms())
+        {
+            return Err(Error::ImportsGone(restore.name.into()));
+        }
         if self.awaited(&imports).await?.contains(&job.part.index) {
             let segments = &restore.saved.segments[job.part.of(restore.saved.segments.len())];
             // Finding out where an earlier attempt stopped would take a listing of all parts' keys.
@@ -82,6 +92,7 @@ impl<S: Store> Repository<S> {
     }
 
     /// Lists one part of the new keyspace. If all parts have done so and it equals the backup, opens it.
+    /// The outcome for a salvaged keyspace stays `Finished`, so that repeating a part hides no loss.
     pub async fn compare_part(
         &self,
         cluster: &impl Cluster,
@@ -89,10 +100,12 @@ impl<S: Store> Repository<S> {
         job: Job<'_>,
         salvage: Salvage<'_>,
     ) -> Result<Outcome<Restored>, Error> {
-        let Some(Rounds { began_ms, imports, listings }) = self.join(cluster, restore, job, salvage).await?
-        else {
-            return Ok(Outcome::FinishedEarlier);
-        };
+        let Rounds { began_ms, is_finished, imports, listings } =
+            self.join(cluster, restore, job, salvage).await?;
+        if is_finished {
+            let (_, total) = self.imported(&imports, began_ms).await?;
+            return Ok(if total.has_losses { Outcome::Finished(total) } else { Outcome::FinishedEarlier });
+        }
         let (name, awaited) = (restore.name, self.awaited(&imports).await?);
         if !awaited.is_empty() {
             return Err(Error::NotImported(awaited));
@@ -107,18 +120,11 @@ impl<S: Store> Repository<S> {
             return Ok(Outcome::Awaits(awaited));
         }
 
-        let (mut expected, mut found, mut total) =
-            (Tally::new(began_ms), Tally::new(began_ms), Restored::default());
+        let (expected, total) = self.imported(&imports, began_ms).await?;
+        let mut found = Tally::new(began_ms);
         // If the keyspace was dropped after the listings, they are void. It is then empty, as no part imports twice.
-        let has_keys = !is_empty(cluster, restore).await?;
-        for index in 0..job.part.count {
-            let (tally, restored): (Tally, Restored) = self.read_record(&imports.path(index)).await?;
-            expected.merge(&tally);
-            total.keys += restored.keys;
-            total.imported_keys += restored.imported_keys;
-            total.expired_keys += restored.expired_keys;
-            total.has_losses |= restored.has_losses;
-            if has_keys {
+        if !is_empty(cluster, restore).await? {
+            for index in 0..job.part.count {
                 found.merge(&self.read_record::<Tally>(&listings.path(index)).await?);
             }
         }
@@ -134,20 +140,36 @@ impl<S: Store> Repository<S> {
         Ok(Outcome::Finished(total))
     }
 
-    /// Protects the backup from pruning, and creates the keyspace. Returns `None` if it is already finished.
+    /// Sums the imports that have been reported.
+    async fn imported(&self, imports: &Reports, began_ms: u64) -> Result<(Tally, Restored), Error> {
+        let (mut sum, mut total) = (Tally::new(began_ms), Restored::default());
+        let awaited = self.awaited(imports).await?;
+        for index in (0..imports.count).filter(|index| !awaited.contains(index)) {
+            let (tally, restored): (Tally, Restored) = self.read_record(&imports.path(index)).await?;
+            sum.merge(&tally);
+            total.keys += restored.keys;
+            total.imported_keys += restored.imported_keys;
+            total.expired_keys += restored.expired_keys;
+            total.has_losses |= restored.has_losses;
+        }
+        Ok((sum, total))
+    }
+
+    /// Protects the backup from pruning, and creates the keyspace, unless it is already finished.
     async fn join(
         &self,
         cluster: &impl Cluster,
         restore: &Restore<'_>,
         job: Job<'_>,
         salvage: Salvage<'_>,
-    ) -> Result<Option<Rounds>, Error> {
+    ) -> Result<Rounds, Error> {
         let source = restore.source_of_job(job.name);
         // In this order, either this part or the one that opens the keyspace removes the pin.
         self.put(&restore.pin(), Bytes::new()).await?;
-        if with_retries(async || self.begin_restore(cluster, restore, &source, salvage).await).await? {
+        let is_finished =
+            with_retries(async || self.begin_restore(cluster, restore, &source, salvage).await).await?;
+        if is_finished {
             self.delete(&restore.pin()).await?;
-            return Ok(None);
         }
         let directory =
             format!("{}/{}", numbered(RESTORES, restore.manifest.id), fingerprint(&(restore.name, &source)));
@@ -157,6 +179,6 @@ impl<S: Store> Repository<S> {
             return Err(Error::OtherJob(job.name.into()));
         }
         let reports = |prefix: &str| Reports { directory: directory.clone(), prefix: prefix.into(), count };
-        Ok(Some(Rounds { began_ms, imports: reports("import"), listings: reports("listing") }))
+        Ok(Rounds { began_ms, is_finished, imports: reports("import"), listings: reports("listing") })
     }
 }

@@ -175,6 +175,9 @@ pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
         Some(Error::OtherJob(_)) => {
             ("backup_job_differs", "give all parts the same options, or choose a new --job")
         }
+        Some(Error::ImportsGone(_)) => {
+            ("backup_job_differs", "drop the empty keyspace, and choose a new --job")
+        }
         Some(Error::NotImported(_)) => ("restore_parts_missing", "run those parts without --compare first"),
         Some(Error::NoConditionalWrites) => ("backup_store", super::SINGLE_WRITER_HINT),
         Some(Error::KeepsChanging(_)) => {
