@@ -259,3 +259,16 @@ fn a_keyspace_that_one_part_missed_is_kept() {
         assert_eq!(created.failures.len(), usize::from(comes_back));
     }
 }
+
+#[test]
+fn format_1_stays_until_finalized() {
+    let fake = Fake::default();
+    fake.fill(0..600, 1);
+    let mut repository = fake.repository();
+    (repository.sizes.segments, repository.sizes.block_bytes) = (1, 1);
+    for prefers_format_1 in [true, false] {
+        let options = CreateOptions { prefers_format_1, ..CreateOptions::default() };
+        let manifest = now(repository.create(&fake, &options)).unwrap().manifest;
+        assert_eq!(manifest.indexes().next().is_none(), prefers_format_1);
+    }
+}

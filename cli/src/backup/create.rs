@@ -15,6 +15,9 @@ use merganser_client::proto::RecordBackupRequest;
 use merganser_core::model::request::ResetCause;
 use serde_json::{Value, json};
 
+/// Every release that speaks this protocol reads backups of format 2.
+const FORMAT_2_PROTOCOL: u32 = 9;
+
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
     #[command(flatten)]
@@ -75,6 +78,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
     if args.keyspace.is_empty() {
         restoring.extend(client.admin().restoring_keyspaces().await?.into_iter().map(|it| it.name));
     }
+    let is_finalized = client.admin().status().await.is_ok_and(|status| status.protocol >= FORMAT_2_PROTOCOL);
     let options = CreateOptions {
         keyspaces: args.keyspace,
         is_full: args.full,
@@ -83,6 +87,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         restoring,
         users: users::read(&client.admin(), output).await,
         is_single_writer: args.single_writer,
+        prefers_format_1: !is_finalized,
         pending_hints: nodes.pending_hints().await,
         datacenter: args.local.then(|| topology.datacenter().into()),
     };
