@@ -9,7 +9,6 @@ use crate::interfaces::{BATCH_KEYS_MAX, ChangedPage, Cluster, Store};
 use crate::manifest::{LogCursor, SavedKeyspace, Segment};
 use crate::run::Position;
 use bytes::Bytes;
-use merganser_primitives::ring::RingToken;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -22,22 +21,70 @@ const PAGES_MAX: usize = 10_000;
 /// If more than one in so many keys changed, listing all costs less than fetching those.
 const KEYS_PER_CHANGE_MIN: u64 = 4;
 
+const SLOTS: usize = 1 << u16::BITS;
+
+/// What the logs say about a slot.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Coverage {
+    /// They name every change since the previous backup.
+    Logged,
+    /// It must be listed, but the new cursor leads to its later changes.
+    Unknown,
+    /// It must be listed, by the next backup too.
+    Unavailable,
+}
+
+/// Consecutive slots of one segment that are read in the same way.
+pub(crate) struct Span<'a> {
+    pub(crate) slots: (u16, u16),
+    pub(crate) coverage: Coverage,
+    /// The keys that the logs name, in order.
+    pub(crate) keys: &'a [Position],
+}
+
 /// What the logs say about some consecutive segments.
 pub(crate) struct Changed {
-    /// The keys that may have changed since the previous backup, in order, or why they are not known.
-    keys: Result<Vec<Position>, String>,
+    /// The keys that the logs name, in order.
+    keys: Vec<Position>,
+    /// One for each slot of the ring.
+    coverage: Vec<Coverage>,
+    /// Why slots must be listed.
+    reason: String,
     pub(crate) cursor: Option<Bytes>,
 }
 
 impl Changed {
-    /// Returns the changed keys of one segment, if they are known.
-    pub(crate) fn of(&self, segment: u32, segments: u32) -> Option<&[Position]> {
-        let keys = self.keys.as_ref().ok()?;
-        let edge = |segment: u32| {
-            let slot = first_slot(segment as usize, segments);
-            keys.partition_point(|key| u64::from(RingToken(key.token).slot().0) < slot)
-        };
-        Some(&keys[edge(segment)..edge(segment + 1)])
+    fn all(coverage: Coverage, reason: String) -> Changed {
+        Changed { keys: Vec::new(), coverage: vec![coverage; SLOTS], reason, cursor: None }
+    }
+
+    fn mark(&mut self, ranges: &[(u16, u16)], coverage: Coverage) {
+        for &(first, last) in ranges {
+            self.coverage[usize::from(first)..=usize::from(last)].fill(coverage);
+        }
+    }
+
+    /// Takes the cursor of the last page.
+    fn ending_with(mut self, page: ChangedPage) -> Changed {
+        if page.cursor.is_none() {
+            return Changed::all(Coverage::Unavailable, page.reason);
+        }
+        self.mark(&page.unavailable, Coverage::Unavailable);
+        Changed { cursor: page.cursor, ..self }
+    }
+
+    /// Cuts a segment into spans, in order.
+    pub(crate) fn spans(&self, segment: u32, segments: u32) -> Vec<Span<'_>> {
+        let [mut first, end] = [segment, segment + 1].map(|it| first_slot(it as usize, segments) as usize);
+        let keys_before = |slot: usize| self.keys.partition_point(|key| usize::from(key.slot()) < slot);
+        let mut spans = Vec::new();
+        for alike in self.coverage[first..end].chunk_by(|one, other| one == other) {
+            let next = first + alike.len();
+            let keys = &self.keys[keys_before(first)..keys_before(next)];
+            spans.push(Span { slots: (first as u16, (next - 1) as u16), coverage: alike[0], keys });
+            first = next;
+        }
+        spans
     }
 }
 
@@ -64,19 +111,16 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
         let changed = match read {
             Ok(changed) => changed,
             Err(cause) => {
-                Changed { keys: Err(format!("its change logs were not read: {cause}")), cursor: None }
+                Changed::all(Coverage::Unavailable, format!("its change logs were not read: {cause}"))
             }
         };
-        if changed.cursor.is_some() {
-            // Every node has just answered, so a failed read of an earlier keyspace need not cost this one its cursor.
-            self.is_degraded.set(false);
-        }
-        if let (Some(_), Err(reason)) = (previous, &changed.keys) {
+        let coverage = &changed.coverage[usize::from(slots.0)..=usize::from(slots.1)];
+        if previous.is_some() && !coverage.contains(&Coverage::Logged) {
             self.repository
                 .progress
                 .full_listings
                 .borrow_mut()
-                .insert(self.keyspace.name.clone(), reason.clone());
+                .insert(self.keyspace.name.clone(), changed.reason.clone());
         }
         changed
     }
@@ -89,43 +133,41 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
         let earlier_keys: u64 = earlier.iter().map(|segment| segment.keys).sum();
         let keys_max = BATCH_KEYS_MAX.max((earlier_keys / KEYS_PER_CHANGE_MIN) as usize);
         let (mut keys, mut bytes, mut cursor) = (BTreeSet::new(), 0, Some(Bytes::from(saved.bytes.clone())));
+        let mut changed = Changed::all(Coverage::Logged, String::new());
         for _ in 0..PAGES_MAX {
             let page = self.cluster.changed(&self.keyspace.name, slots, cursor).await?;
-            cursor = page.cursor;
-            let named = match page.keys {
-                Ok(named) => named,
-                Err(reason) => return Ok(Changed { keys: Err(reason), cursor }),
-            };
-            self.repository.progress.listed_keys.update(|listed| listed + named.len() as u64);
-            for key in named {
+            changed.mark(&page.unknown, Coverage::Unknown);
+            if changed.reason.is_empty() {
+                changed.reason.clone_from(&page.reason);
+            }
+            self.repository.progress.listed_keys.update(|listed| listed + page.keys.len() as u64);
+            for key in &page.keys {
                 // A copy does not keep the whole reply in memory.
-                if keys.insert(Position::of(self.keyspace, Bytes::copy_from_slice(&key))) {
+                if keys.insert(Position::of(self.keyspace, Bytes::copy_from_slice(key))) {
                     bytes += key.len() + KEY_OVERHEAD_BYTES;
                 }
             }
             if keys.len() > keys_max || bytes > BYTES_MAX {
                 break;
             }
-            if !page.more {
-                return Ok(Changed { keys: Ok(Vec::from_iter(keys)), cursor });
+            if !page.more || page.cursor.is_none() {
+                changed.keys = Vec::from_iter(keys);
+                return Ok(changed.ending_with(page));
             }
+            cursor = page.cursor;
         }
         self.start_anew(slots, "too many keys have changed").await
     }
 
     /// Gets a cursor at the ends of the logs, for a backup that lists all keys.
     async fn start_anew(&self, slots: (u16, u16), reason: &str) -> Result<Changed, Cause> {
-        Ok(match self.cluster.changed(&self.keyspace.name, slots, None).await? {
-            ChangedPage { keys: Err(reason), cursor: None, .. } => {
-                Changed { keys: Err(reason), cursor: None }
-            }
-            ChangedPage { cursor, .. } => Changed { keys: Err(reason.into()), cursor },
-        })
+        let page = self.cluster.changed(&self.keyspace.name, slots, None).await?;
+        Ok(Changed::all(Coverage::Unknown, reason.into()).ending_with(page))
     }
 
     /// Stores the new cursor with the saved segments, unless a replica that was left out may hold a write before it.
     pub(crate) fn keep_cursor(&self, changed: &Changed, segments: &mut [Segment]) {
-        if self.is_local || self.replicas_read.get() == self.keyspace.n {
+        if !self.has_lost_cursor.get() {
             let cursor =
                 changed.cursor.as_ref().map(|it| LogCursor { segments: segments.len(), bytes: it.to_vec() });
             segments[0].cursor = cursor;

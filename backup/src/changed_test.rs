@@ -2,7 +2,7 @@
 
 use super::{Fake, Keys, check, now};
 use crate::run::Position;
-use crate::{Cause, ChangedPage, CreateOptions, Job, Part};
+use crate::{Cause, ChangedPage, CreateOptions, Job, Part, Replicas};
 use bytes::Bytes;
 use merganser_primitives::key::joined;
 use std::ops::Range;
@@ -17,13 +17,25 @@ impl Fake {
         let log = log.as_ref().ok_or("there are none")?;
         let at = |entries: usize| Some(Bytes::from(entries.to_string()));
         let from = cursor.map(|it| std::str::from_utf8(&it).unwrap().parse::<usize>().unwrap());
+        let unavailable = self.down.borrow().clone();
+        let unknown = [self.unlogged.replace(unavailable.clone()), unavailable.clone()].concat();
+        let page = ChangedPage { unknown, unavailable, ..ChangedPage::default() };
         let Some(from) = from.filter(|from| *from <= log.len()) else {
-            return Ok(ChangedPage { keys: Err("reset".into()), cursor: at(log.len()), more: false });
+            return Ok(ChangedPage { unknown: vec![slots], cursor: at(log.len()), ..page });
         };
         let to = log.len().min(from + PAGE_ENTRIES);
         let slot = |key: &Bytes| (Position::of(&self.keyspace(), key.clone()).token >> 48) as u16;
         let keys = log[from..to].iter().filter(|key| (slots.0..=slots.1).contains(&slot(key)));
-        Ok(ChangedPage { keys: Ok(keys.cloned().collect()), cursor: at(to), more: to < log.len() })
+        Ok(ChangedPage { keys: keys.cloned().collect(), cursor: at(to), more: to < log.len(), ..page })
+    }
+
+    fn is_down(&self, key: &Bytes) -> bool {
+        let slot = || Position::of(&self.keyspace(), key.clone()).slot();
+        self.down.borrow().iter().any(|&(first, last)| (first..=last).contains(&slot()))
+    }
+
+    pub(super) fn reach(&self, key: &Bytes, replicas: Replicas) -> Result<(), Cause> {
+        if replicas == Replicas::All && self.is_down(key) { Err("a node is down".into()) } else { Ok(()) }
     }
 
     fn with_log() -> Fake {
@@ -89,6 +101,43 @@ fn an_increment_lists_under_2_percent() {
         println!("{parts} parts listed {listed} of {keys} keys");
         assert!(listed * 100 < keys * 2 && !fell_back);
     }
+}
+
+#[test]
+fn a_node_that_is_down_costs_only_its_slots() {
+    for parts in [1, 2] {
+        let fake = Fake::with_log();
+        fake.change(0..1_000, Some("old"));
+        // These are 3 in 140 slots, at both ends of the ring and across the edge of a segment.
+        fake.down.replace(vec![(0, 350), (9_000, 9_350), (32_600, 32_950), (65_185, u16::MAX)]);
+        assert_eq!(fake.increment(parts), (1_000, false));
+        let (mut held, others): (Vec<Bytes>, Vec<Bytes>) =
+            fake.source.borrow().keys().cloned().partition(|key| fake.is_down(key));
+        assert!((8..40).contains(&held.len()));
+        for (round, other) in others.into_iter().take(6).enumerate() {
+            // Only the node that is down has logged these two changes.
+            fake.source.borrow_mut().remove(&held.pop().unwrap());
+            fake.source.borrow_mut().insert(held[0].clone(), round.to_string().into());
+            fake.change_key(other, Some("new"));
+            assert_eq!(fake.increment(parts), (held.len() as u64 + 3, false));
+        }
+        println!("{parts} parts listed {} of 1,000 keys", held.len() + 3);
+    }
+}
+
+#[test]
+fn a_node_that_returns_costs_one_listing() {
+    let fake = Fake::with_log();
+    fake.change(0..100, Some("old"));
+    fake.down.replace(vec![(10_000, 20_000)]);
+    fake.increment(1);
+    fake.source.borrow_mut().retain(|key, _| !fake.is_down(key));
+    assert!(fake.source.borrow().len() < 100);
+    fake.down.take();
+    // Only the first of several pages names the node's slots.
+    fake.change(200..210, None);
+    assert_eq!(fake.increment(1), (30, false));
+    assert_eq!(fake.increment(1), (0, false));
 }
 
 #[test]

@@ -286,8 +286,17 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
             repository.put(&marker, Bytes::new()).await?;
         }
         let replicas_read = Cell::new(if is_local { keyspace.n / 2 + 1 } else { keyspace.n });
-        let increment =
-            Increment { repository, cluster, backup, layout, keyspace, is_local, is_degraded, replicas_read };
+        let increment = Increment {
+            repository,
+            cluster,
+            backup,
+            layout,
+            keyspace,
+            is_local,
+            is_degraded,
+            has_lost_cursor: Cell::new(false),
+            replicas_read,
+        };
         let share = self.part.unwrap_or(Part::WHOLE).of(layout.segments as usize);
         let changed = increment.changed(previous, share.clone(), options.rereads_all).await;
         let save_segment = async |index: u32| {

@@ -1,16 +1,16 @@
 //! Saves one segment: compares the cluster's listing with earlier runs, and writes the difference as a new run.
 //!
 //! A deleted key may have left no tombstone, so a key is gone exactly if the listing lacks it. A page that
-//! cannot be read therefore fails the backup. If the change logs name all changed keys, only those are read instead.
+//! cannot be read therefore fails the backup. Where the change logs name all changed keys, only those are read.
 
-use crate::changed::Changed;
+use crate::changed::{Changed, Coverage, Span};
 use crate::error::{Cause, Error, unreadable};
 use crate::index::Layout;
 use crate::interfaces::{BATCH_KEYS_MAX, Cluster, Listed, Listing, Page, Replicas, Store};
 use crate::manifest::{Keyspace, Run, Segment, objects};
 use crate::mutant::mutant;
 use crate::repository::Repository;
-use crate::run::{ENTRY_BYTES_MAX, Merge, Position, RunWriter};
+use crate::run::{ENTRY_BYTES_MAX, Entry, Merge, Position, RunWriter};
 use bytes::Bytes;
 use std::cell::Cell;
 
@@ -41,8 +41,10 @@ pub(crate) struct Increment<'a, S, C> {
     pub(crate) keyspace: &'a Keyspace,
     /// Whether only the caller's datacenter is read.
     pub(crate) is_local: bool,
-    /// Whether the last read had to do with fewer than all replicas.
+    /// Whether reads on which no cursor depends begin with fewer than all replicas.
     pub(crate) is_degraded: &'a Cell<bool>,
+    /// Whether a read left out a replica of a slot that the new cursor covers.
+    pub(crate) has_lost_cursor: Cell<bool>,
     pub(crate) replicas_read: Cell<u32>,
 }
 
@@ -60,6 +62,14 @@ struct Output<'a, S> {
     run: RunWriter<'a, S>,
     /// Changes that are not in `run` yet, in key order.
     changes: Vec<(Bytes, Change)>,
+    /// That of the span to which the changes belong.
+    coverage: Coverage,
+}
+
+/// Earlier runs, which are read once for all spans of a segment.
+struct Earlier<'a, S> {
+    merge: Merge<'a, S>,
+    next: Option<Entry<'a>>,
 }
 
 impl Segment {
@@ -82,13 +92,26 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
             segment: Segment { runs: base.to_vec(), ..Segment::default() },
             run: RunWriter::new(self.repository, self.layout.directory(segment), self.backup),
             changes: Vec::new(),
+            coverage: Coverage::Unknown,
         };
         output.run.records_expiry = changed.cursor.is_some();
-        match changed.of(segment, self.layout.segments) {
-            Some(keys) if !base.is_empty() => self.note_logged(&mut output, base, replaced, keys).await?,
-            _ => self.note_listed(&mut output, segment, base).await?,
+        let spans = changed.spans(segment, self.layout.segments);
+        let follows_logs = !base.is_empty() && spans.iter().any(|span| span.coverage == Coverage::Logged);
+        let mut merge = Merge::open(self.repository, self.keyspace, base, None).await?;
+        let mut base = Earlier { next: merge.next().await?, merge };
+        let replaced = if follows_logs { replaced } else { &[] };
+        let mut merge = Merge::open(self.repository, self.keyspace, replaced, None).await?;
+        let mut replaced = Earlier { next: merge.next_entry().await?, merge };
+        for span in &spans {
+            output.coverage = span.coverage;
+            if follows_logs && span.coverage == Coverage::Logged {
+                self.note_logged(&mut output, &mut base, &mut replaced, span).await?;
+            } else {
+                let slots = (spans.len() > 1).then_some(span.slots);
+                self.note_listed(&mut output, &mut base, segment, slots).await?;
+            }
+            self.write(&mut output).await?;
         }
-        self.write(&mut output).await?;
         output.segment.runs.extend(output.run.finish().await?);
         Ok(output.segment)
     }
@@ -98,27 +121,30 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
     async fn note_logged(
         &self,
         output: &mut Output<'_, S>,
-        base: &[Run],
-        replaced: &[Run],
-        logged: &[Position],
+        base: &mut Earlier<'_, S>,
+        replaced: &mut Earlier<'_, S>,
+        span: &Span<'_>,
     ) -> Result<(), Error> {
-        let mut base = Merge::open(self.repository, self.keyspace, base, None).await?;
-        let mut replaced = Merge::open(self.repository, self.keyspace, replaced, None).await?;
-        let (mut next_old, mut next_newer) = (base.next().await?, replaced.next_entry().await?);
-        let mut logged = logged.iter().peekable();
+        let (first, last) = span.slots;
+        // These keys were in a span that was listed.
+        while replaced.next.as_ref().is_some_and(|entry| entry.position.slot() < first) {
+            replaced.next = replaced.merge.next_entry().await?;
+        }
+        let mut logged = span.keys.iter().peekable();
         let due_ms = self.cluster.now_ms() + CLOCK_LAG_MS_MAX;
         loop {
-            let saved = next_old.iter().chain(&next_newer).map(|entry| &entry.position);
-            let Some(position) = saved.chain(logged.peek().copied()).min().cloned() else { return Ok(()) };
+            let saved = base.next.iter().chain(&replaced.next).map(|entry| &entry.position);
+            let position = saved.chain(logged.peek().copied()).min();
+            let Some(position) = position.filter(|it| it.slot() <= last).cloned() else { return Ok(()) };
             let mut may_differ = logged.next_if(|key| **key == position).is_some();
-            let old = next_old.take_if(|entry| entry.position == position);
+            let old = base.next.take_if(|entry| entry.position == position);
             if let Some(old) = &old {
                 may_differ |= old.expires_at_ms.is_some_and(|at| at <= due_ms);
-                next_old = base.next().await?;
+                base.next = base.merge.next().await?;
             }
-            if let Some(newer) = next_newer.take_if(|entry| entry.position == position) {
+            if let Some(newer) = replaced.next.take_if(|entry| entry.position == position) {
                 may_differ |= newer.state_bytes > 0 || old.is_some();
-                next_newer = replaced.next_entry().await?;
+                replaced.next = replaced.merge.next_entry().await?;
             }
             if may_differ {
                 self.note(output, position.key, Change::Unknown).await?;
@@ -129,30 +155,44 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
         }
     }
 
-    /// Lists all keys, and notes those that differ from `base`.
-    async fn note_listed(&self, output: &mut Output<'_, S>, segment: u32, base: &[Run]) -> Result<(), Error> {
+    /// Lists a segment or some of its slots, and notes the keys that differ from `base`.
+    async fn note_listed(
+        &self,
+        output: &mut Output<'_, S>,
+        base: &mut Earlier<'_, S>,
+        segment: u32,
+        slots: Option<(u16, u16)>,
+    ) -> Result<(), Error> {
         let Increment { repository, keyspace, .. } = *self;
-        let mut saved = Merge::open(repository, keyspace, base, None).await?;
-        let mut old = saved.next().await?;
+        let is_wanted =
+            |key: &Position| slots.is_none_or(|(first, last)| (first..=last).contains(&key.slot()));
         let segments = self.layout.segments;
-        let mut listing =
-            Listing { keyspace: &keyspace.name, segments, segment, page: None, digests_only: old.is_some() };
+        let mut listing = Listing {
+            keyspace: &keyspace.name,
+            segments,
+            segment,
+            slots,
+            page: None,
+            digests_only: base.next.is_some(),
+        };
         let mut last = None;
         loop {
-            let Page { items, next } = match self.read(|replicas| self.cluster.list(&listing, replicas)).await
-            {
-                Err(_) if mutant!(repository, FailedPageIsEmpty) => Page::default(),
-                page => page?,
-            };
+            let Page { items, next } =
+                match self.read(output.coverage, |replicas| self.cluster.list(&listing, replicas)).await {
+                    Err(_) if mutant!(repository, FailedPageIsEmpty) => Page::default(),
+                    page => page?,
+                };
             let (listed, mut unchanged) = (items.len(), 0);
             for Listed { key, summary, state } in items {
                 let position = Position::of(keyspace, key);
-                if last.replace(position.clone()).is_some_and(|last| last >= position) {
+                if last.replace(position.clone()).is_some_and(|last| last >= position)
+                    || !is_wanted(&position)
+                {
                     return Err(Error::InvalidReply(format!("the keys of {} out of order", keyspace.name)));
                 }
                 let mut is_unchanged = false;
-                while let Some(entry) = old.take_if(|entry| entry.position <= position) {
-                    old = saved.next().await?;
+                while let Some(entry) = base.next.take_if(|entry| entry.position <= position) {
+                    base.next = base.merge.next().await?;
                     let lacks_expiry =
                         output.run.records_expiry && entry.expires_at_ms != summary.expires_at_ms;
                     if entry.position < position {
@@ -178,9 +218,9 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
             // Where more than a quarter of the keys changed, listing all states costs less than fetching those.
             listing = Listing { page: next, digests_only: unchanged * 4 > listed * 3, ..listing };
         }
-        while let Some(entry) = old {
+        while let Some(entry) = base.next.take_if(|entry| is_wanted(&entry.position)) {
             self.note(output, entry.position.key, Change::Gone).await?;
-            old = saved.next().await?;
+            base.next = base.merge.next().await?;
         }
         Ok(())
     }
@@ -207,7 +247,7 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
                 Change::Unknown => {
                     if fetched.len() == 0 {
                         fetched = self
-                            .read(|replicas| self.cluster.get(name, unknown, replicas))
+                            .read(output.coverage, |replicas| self.cluster.get(name, unknown, replicas))
                             .await?
                             .into_iter();
                     }
@@ -229,7 +269,7 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
 
     /// Reads all replicas, or else the N - W + 1 that overlap every write quorum. It begins with whichever
     /// worked last, so that a stopped node does not delay every page. A local backup reads a local majority.
-    async fn read<T, F>(&self, read: impl Fn(Replicas) -> F) -> Result<T, Error>
+    async fn read<T, F>(&self, coverage: Coverage, read: impl Fn(Replicas) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Cause>>,
     {
@@ -237,18 +277,24 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
             return read(Replicas::LocalMajority).await.map_err(unreadable(&self.keyspace.name));
         }
         let overlapping = self.keyspace.n.saturating_sub(self.keyspace.w) + 1;
+        let keeps_cursor = coverage != Coverage::Unavailable && !self.has_lost_cursor.get();
         let attempt = async |is_degraded: bool| {
             let replicas = if is_degraded { Replicas::Count(overlapping) } else { Replicas::All };
             let reply =
                 read(if mutant!(self.repository, BackupAtOne) { Replicas::Count(1) } else { replicas })
                     .await?;
-            self.is_degraded.set(is_degraded);
             if is_degraded {
+                self.is_degraded.set(true);
                 self.replicas_read.set(overlapping);
+                // With W = 1, even this read leaves out no replica.
+                self.has_lost_cursor.update(|lost| lost || (keeps_cursor && overlapping < self.keyspace.n));
+            } else if !keeps_cursor {
+                self.is_degraded.set(false);
             }
             Ok(reply)
         };
-        let is_degraded = self.is_degraded.get();
+        // A node that is down elsewhere must not cost the cursor.
+        let is_degraded = self.is_degraded.get() && !keeps_cursor;
         match attempt(is_degraded).await {
             Ok(reply) => Ok(reply),
             Err(_) => attempt(!is_degraded).await.map_err(unreadable(&self.keyspace.name)),

@@ -86,6 +86,8 @@ pub struct Listing<'a> {
     pub segments: u32,
     /// The part to list.
     pub segment: u32,
+    /// The first and the last slot to list, unless the whole segment is wanted.
+    pub slots: Option<(u16, u16)>,
     /// The previous page's `next`.
     pub page: Option<Bytes>,
     /// Whether to leave the states out.
@@ -102,10 +104,16 @@ pub struct Page {
 }
 
 /// A page of the change logs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ChangedPage {
-    /// Keys that may have changed, in any order, or why they are not known.
-    pub keys: Result<Vec<Bytes>, String>,
+    /// Keys that may have changed, in any order.
+    pub keys: Vec<Bytes>,
+    /// Inclusive ranges of slots in which other keys may have changed too. Without a cursor, that holds for all.
+    pub unknown: Vec<(u16, u16)>,
+    /// Those of them for which the new cursor lacks a log, so that they are unknown in the next page too.
+    pub unavailable: Vec<(u16, u16)>,
+    /// Why slots are unknown, or empty.
+    pub reason: String,
     /// Where to go on, unless the logs cannot be used at present.
     pub cursor: Option<Bytes>,
     /// Whether the logs have further entries.

@@ -32,6 +32,10 @@ struct Fake {
     fails_next_listing: Cell<bool>,
     /// The change log of the source, if it has one.
     log: RefCell<Option<Vec<Bytes>>>,
+    /// The slots of a node that is down.
+    down: RefCell<Vec<(u16, u16)>>,
+    /// The slots for which the last cursor lacks a log.
+    unlogged: RefCell<Vec<(u16, u16)>>,
     now_ms: Cell<u64>,
 }
 
@@ -150,7 +154,7 @@ impl Cluster for Fake {
         Err("no plugins".into())
     }
 
-    async fn list(&self, listing: &Listing<'_>, _: Replicas) -> Result<Page, Cause> {
+    async fn list(&self, listing: &Listing<'_>, replicas: Replicas) -> Result<Page, Cause> {
         if self.fails_next_listing.take() || (listing.keyspace == "source" && self.is_unreadable.get()) {
             return Err("too few replicas".into());
         }
@@ -162,6 +166,10 @@ impl Cluster for Fake {
             (((position(key).token >> 48) + 1) * u64::from(listing.segments) - 1) >> 16
                 == u64::from(listing.segment)
         });
+        if let Some((first, last)) = listing.slots {
+            keys.retain(|(key, _)| (first..=last).contains(&position(key).slot()));
+        }
+        keys.iter().try_for_each(|(key, _)| self.reach(key, replicas))?;
         keys.sort_by_cached_key(|(key, _)| position(key));
         if let Some(left) = self.truncations_left.get().checked_sub(1) {
             self.truncations_left.set(left);
@@ -175,7 +183,8 @@ impl Cluster for Fake {
         self.read_log(slots, cursor)
     }
 
-    async fn get(&self, _: &str, keys: &[Bytes], _: Replicas) -> Result<Vec<Option<Bytes>>, Cause> {
+    async fn get(&self, _: &str, keys: &[Bytes], replicas: Replicas) -> Result<Vec<Option<Bytes>>, Cause> {
+        keys.iter().try_for_each(|key| self.reach(key, replicas))?;
         Ok(keys.iter().take(3).map(|key| self.source.borrow().get(key).cloned()).collect())
     }
 

@@ -229,6 +229,7 @@ impl<S: Store> Repository<S> {
             keyspace: name,
             segments: part.count,
             segment: part.index,
+            slots: None,
             page: None,
             digests_only: true,
         };

@@ -48,7 +48,8 @@ async fn is_empty(
     cluster: &impl Cluster,
     &Restore { name, replicas, .. }: &Restore<'_>,
 ) -> Result<bool, Error> {
-    let mut listing = Listing { keyspace: name, segments: 1, segment: 0, page: None, digests_only: true };
+    let mut listing =
+        Listing { keyspace: name, segments: 1, segment: 0, slots: None, page: None, digests_only: true };
     loop {
         let page = cluster.list(&listing, replicas).await.map_err(failed("read keyspace", name))?;
         if !page.items.is_empty() || page.next.is_none() {

@@ -12,7 +12,7 @@ use crate::manifest::{Block, Directory, Keyspace, Run};
 use crate::repository::Repository;
 use bytes::{Bytes, BytesMut};
 use merganser_primitives::id::KeyspaceId;
-use merganser_primitives::ring::token;
+use merganser_primitives::ring::{RingToken, token};
 use merganser_primitives::wire::{Malformed, Reader, Writer as _};
 
 /// The most bytes that an entry of `keys` needs besides its key.
@@ -28,6 +28,10 @@ pub(crate) struct Position {
 impl Position {
     pub(crate) fn of(keyspace: &Keyspace, key: Bytes) -> Position {
         Position { token: token(KeyspaceId(keyspace.id), &key).0, key }
+    }
+
+    pub(crate) fn slot(&self) -> u16 {
+        RingToken(self.token).slot().0
     }
 }
 

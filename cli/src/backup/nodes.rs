@@ -105,6 +105,13 @@ fn quorum(replicas: Replicas) -> Option<proto::Quorum> {
     Some(proto::Quorum { kind: Some(kind), ..proto::Quorum::default() })
 }
 
+fn slot_range(range: proto::SlotRange) -> Result<(u16, u16), Cause> {
+    match (u16::try_from(range.first), u16::try_from(range.last)) {
+        (Ok(first), Ok(last)) if first <= last => Ok((first, last)),
+        _ => Err("a node sent an invalid range of slots".into()),
+    }
+}
+
 fn unless_empty(bytes: Bytes) -> Option<Bytes> {
     (!bytes.is_empty()).then_some(bytes)
 }
@@ -156,11 +163,20 @@ impl Cluster for Nodes {
     }
 
     async fn list(&self, listing: &Listing<'_>, replicas: Replicas) -> Result<Page, Cause> {
-        let Listing { keyspace, segments, segment, page, digests_only } = listing.clone();
+        let Listing { keyspace, segments, segment, slots, page, digests_only } = listing.clone();
+        let slots = slots.map(|(first, last)| proto::SlotRange { first: first.into(), last: last.into() });
         let (keyspace, page, read) = (keyspace.into(), page.unwrap_or_default(), quorum(replicas));
         let unthrottled = self.mb_per_s.is_some();
-        let request =
-            proto::ListStatesRequest { keyspace, segments, segment, page, read, digests_only, unthrottled };
+        let request = proto::ListStatesRequest {
+            keyspace,
+            segments,
+            segment,
+            page,
+            read,
+            digests_only,
+            unthrottled,
+            slots,
+        };
         let reply = self.backups.list_states(request).await?;
         self.pace(&reply).await;
         let convert = |proto::ListedState { key, digest, expires_at_ms, state }| {
@@ -186,8 +202,14 @@ impl Cluster for Nodes {
         };
         let reply = self.backups.list_changed(request).await?;
         self.pace(&reply).await;
-        let keys = if reply.unknown_reason.is_empty() { Ok(reply.keys) } else { Err(reply.unknown_reason) };
-        Ok(ChangedPage { keys, cursor: unless_empty(reply.cursor), more: reply.more })
+        Ok(ChangedPage {
+            keys: reply.keys,
+            unknown: reply.unknown_slots.into_iter().map(slot_range).collect::<Result<_, Cause>>()?,
+            unavailable: reply.unavailable_slots.into_iter().map(slot_range).collect::<Result<_, Cause>>()?,
+            reason: reply.unknown_reason,
+            cursor: unless_empty(reply.cursor),
+            more: reply.more,
+        })
     }
 
     async fn get(

@@ -16,7 +16,7 @@ use merganser_core::base::wire::{Malformed, Reader};
 use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore, Right, Settings};
 use merganser_core::model::request::{
     BackupScope, Changes, KeyExport, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX,
-    SCAN_PAGE_BYTES_MAX, Scan, Segment, Show, Sloppiness, Want,
+    SCAN_PAGE_BYTES_MAX, Scan, Segment, Show, Sloppiness, UnknownSlots, Want,
 };
 use merganser_core::model::version::codec;
 use merganser_core::protocol::admin::{AdminRequest, KeyspaceView};
@@ -188,6 +188,13 @@ fn check_count(field: &'static str, count: usize) -> Result<(), Status> {
     }
 }
 
+fn slot_range(field: &'static str, first: u32, last: u32) -> Result<(Slot, Slot), Status> {
+    match (u16::try_from(first), u16::try_from(last)) {
+        (Ok(first), Ok(last)) if first <= last => Ok((Slot(first), Slot(last))),
+        _ => Err(problem::invalid(field, "the last slot must be from the first to 65,535")),
+    }
+}
+
 /// Returns whether the restore from `source` is finished, or fails if the keyspace has another origin.
 fn is_finished(entry: &KeyspaceEntry, source: &str) -> Result<bool, Status> {
     let name = &entry.name;
@@ -257,8 +264,16 @@ impl Backups for BackupsService {
         call: Request<v1::ListStatesRequest>,
     ) -> Result<Response<v1::ListStatesReply>, Status> {
         let requester = Requester::of(&call)?;
-        let v1::ListStatesRequest { keyspace, segments, segment, page, read, digests_only, unthrottled } =
-            call.into_inner();
+        let v1::ListStatesRequest {
+            keyspace,
+            segments,
+            segment,
+            page,
+            read,
+            digests_only,
+            unthrottled,
+            slots,
+        } = call.into_inner();
         requester.must(Right::Read, &keyspace)?;
         let scope = Scope { requester, keyspace, quorum: (read, "read") };
         let limits = self.page_limits(unthrottled);
@@ -269,6 +284,7 @@ impl Backups for BackupsService {
         };
         let scan = Scan {
             segment: Segment { index: segment, count: segments.max(1) },
+            slots: slots.map(|it| slot_range("slots", it.first, it.last)).transpose()?,
             limit: limits.map_or(SCAN_KEYS_MAX, |limits| limits.keys_of_size(state_bytes)),
             show: if digests_only { Show::Digests } else { Show::States { bytes_max } },
             page: (!page.is_empty()).then_some(page),
@@ -293,16 +309,16 @@ impl Backups for BackupsService {
         let requester = Requester::of(&call)?;
         let v1::ListChangedRequest { keyspace, cursor, first_slot, last_slot, local } = call.into_inner();
         requester.must(Right::Read, &keyspace)?;
-        let slots = match (u16::try_from(first_slot), u16::try_from(last_slot)) {
-            (Ok(first), Ok(last)) if first <= last => (Slot(first), Slot(last)),
-            _ => return Err(problem::invalid("last_slot", "must be from first_slot to 65,535")),
-        };
+        let slots = slot_range("last_slot", first_slot, last_slot)?;
         let backup = Some(BackupScope { slots, is_local: local });
         let changes = Changes { cursor, limit: LOG_ENTRIES_MAX, backup, ..Changes::default() };
         let scope = Scope { requester, keyspace, quorum: (None, "read") };
         let mut outcomes = self.execute(&scope, vec![(Bytes::new(), Operation::Changes(changes))]).await?;
         let Some(Outcome::Changes(reply)) = outcomes.pop() else { return Err(unexpected()) };
+        let range = |it: &UnknownSlots| v1::SlotRange { first: it.first.0.into(), last: it.last.0.into() };
         Ok(Response::new(v1::ListChangedReply {
+            unknown_slots: reply.unknown.iter().map(range).collect(),
+            unavailable_slots: reply.unknown.iter().filter(|it| it.is_unavailable).map(range).collect(),
             keys: reply.items.into_iter().map(|item| item.key).collect(),
             cursor: reply.cursor,
             more: reply.more,

@@ -53,6 +53,19 @@ pub struct ChangesReply {
     pub more: bool,
     /// The age of the oldest change that is waiting, or 0 if none is known.
     pub lag_ms: u64,
+    /// Only for backups: the slots to which `reset` applies, in order. Without a cursor, it applies to all.
+    pub unknown: Vec<UnknownSlots>,
+}
+
+/// Slots whose changes the logs may not name, so that a backup must list them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnknownSlots {
+    /// The first slot.
+    pub first: Slot,
+    /// The last slot, inclusive.
+    pub last: Slot,
+    /// Whether the new cursor lacks one of their logs, so that they are unknown in the next reply too.
+    pub is_unavailable: bool,
 }
 
 /// Why a consumer must list the keyspace.

@@ -24,7 +24,7 @@ use bytes::Bytes;
 pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
 pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
 pub use apply::{ANSWER_BYTES_MAX, ApplyOptions, OBSERVED_MAX, QueryAnswer};
-pub use changes::{BackupScope, Changes, ChangesReply, FEED_SEGMENTS_MAX, ResetCause};
+pub use changes::{BackupScope, Changes, ChangesReply, FEED_SEGMENTS_MAX, ResetCause, UnknownSlots};
 pub use items::{Item, LoneValue, LoneValues, Piece};
 pub use merge::{MergeOptions, WriteMerge};
 pub use problem::{Problem, UncertainCause, UnresolvedCause};
@@ -262,6 +262,8 @@ pub struct Scan {
     pub backwards: bool,
     /// For a keyspace scan, the segment to scan.
     pub segment: Segment,
+    /// For a backup, the first and the last slot to scan instead of the segment.
+    pub slots: Option<(Slot, Slot)>,
     /// The maximum number of keys in the page, at most [`SCAN_KEYS_MAX`].
     pub limit: u32,
     /// What to return for each key.

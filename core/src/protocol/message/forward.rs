@@ -227,7 +227,8 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
             backwards: r.u8("direction")? != 0,
             // A page that is sent over a link has the full item for each key.
             is_bare: false,
-            // A scan with a query is served by the node that receives it.
+            // A scan with slots or a query is served by the node that receives it.
+            slots: None,
             query: None,
             limit: r.varint_u32("limit")?,
             show: match r.varint("show")? {

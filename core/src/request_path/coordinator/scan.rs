@@ -166,7 +166,10 @@ impl Coordinator {
         let partition_start = (!partition.is_empty()).then(|| storage_key::object(entry.id, &partition));
         let (from, to) = match &partition_start {
             Some(partition_start) => storage_key::of_sort_range(&scan.sort, partition_start),
-            None => objects_of(&entry, scan.segment),
+            None => {
+                let (first, last) = scan.slots.unwrap_or_else(|| scan.segment.slots());
+                storage_key::slots(entry.id, first, last)
+            }
         };
         let mut range = Range { from, to, backwards: scan.backwards };
         if let Some(token) = &scan.page {

@@ -514,7 +514,7 @@ pub(crate) fn watched(
 }
 
 pub(crate) fn changed(reply: ChangesReply, directory: &Directory) -> v1::ChangesReply {
-    let ChangesReply { items, cursor, reset, listing_done, more, lag_ms } = reply;
+    let ChangesReply { items, cursor, reset, listing_done, more, lag_ms, .. } = reply;
     let cause = reset.filter(|cause| *cause != ResetCause::NoCursor);
     v1::ChangesReply {
         items: fitted_items(items, directory),

@@ -9,7 +9,8 @@ use merganser_core::base::id::ClientTicket;
 use merganser_core::base::ring::{Datacenter, Slot};
 use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore};
 use merganser_core::model::request::{
-    BackupScope, Changes, KeyExport, Level, Operation, Outcome, Request, Scan, Segment, Show, Want,
+    BackupScope, Changes, KeyExport, Level, Operation, Outcome, Request, Scan, Segment, Show, UnknownSlots,
+    Want,
 };
 use merganser_core::protocol::admin::{AdminReply, AdminRequest};
 use merganser_core::protocol::event::Event;
@@ -183,6 +184,7 @@ impl Cluster for Connection<'_, '_> {
     async fn list(&self, listing: &Listing<'_>, replicas: Replicas) -> Result<Page, Cause> {
         let scan = Scan {
             segment: Segment { index: listing.segment, count: listing.segments },
+            slots: listing.slots.map(|(first, last)| (Slot(first), Slot(last))),
             limit: 1 + self.stage.below(6) as u32,
             show: if listing.digests_only { Show::Digests } else { Show::States { bytes_max: 2_000 } },
             page: listing.page.clone(),
@@ -218,14 +220,18 @@ impl Cluster for Connection<'_, '_> {
         let request =
             self.stage.request(keyspace, &Bytes::new(), Level::Keyspace, Operation::Changes(changes));
         let Outcome::Changes(reply) = self.send(request).await? else { panic!("a feed returns changes") };
-        let keys = match reply.reset {
-            Some(cause) => Err(cause.to_string()),
-            None => {
-                self.stage.world().count("backup follows the logs");
-                Ok(reply.items.into_iter().map(|item| item.key).collect())
-            }
-        };
-        Ok(ChangedPage { keys, cursor: Some(reply.cursor).filter(|it| !it.is_empty()), more: reply.more })
+        if reply.reset.is_none() {
+            self.stage.world().count("backup follows the logs");
+        }
+        let range = |it: &UnknownSlots| (it.first.0, it.last.0);
+        Ok(ChangedPage {
+            keys: reply.items.into_iter().map(|item| item.key).collect(),
+            unknown: reply.unknown.iter().map(range).collect(),
+            unavailable: reply.unknown.iter().filter(|it| it.is_unavailable).map(range).collect(),
+            reason: reply.reset.map(|cause| cause.to_string()).unwrap_or_default(),
+            cursor: Some(reply.cursor).filter(|it| !it.is_empty()),
+            more: reply.more,
+        })
     }
 
     async fn get(

@@ -16,7 +16,7 @@ from merganser.v1 import keyspaces_pb2 as merganser_dot_v1_dot_keyspaces__pb2
 from merganser.v1 import kv_pb2 as merganser_dot_v1_dot_kv__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amerganser/v1/backups.proto\x12\x0cmerganser.v1\x1a\x1cmerganser/v1/keyspaces.proto\x1a\x15merganser/v1/kv.proto\")\n\x15\x44\x65scribeBackupRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\"c\n\x13\x44\x65scribeBackupReply\x12\x32\n\tkeyspaces\x18\x01 \x03(\x0b\x32\x1f.merganser.v1.DescribedKeyspace\x12\x18\n\x10metadata_version\x18\x02 \x01(\x04\"`\n\x11\x44\x65scribedKeyspace\x12(\n\x08keyspace\x18\x01 \x01(\x0b\x32\x16.merganser.v1.Keyspace\x12\n\n\x02id\x18\x02 \x01(\r\x12\x15\n\rrestored_from\x18\x03 \x01(\t\"\xa5\x01\n\x11ListStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x10\n\x08segments\x18\x02 \x01(\r\x12\x0f\n\x07segment\x18\x03 \x01(\r\x12\x0c\n\x04page\x18\x04 \x01(\x0c\x12\"\n\x04read\x18\x05 \x01(\x0b\x32\x14.merganser.v1.Quorum\x12\x14\n\x0c\x64igests_only\x18\x06 \x01(\x08\x12\x13\n\x0bunthrottled\x18\x07 \x01(\x08\"I\n\x0fListStatesReply\x12(\n\x05items\x18\x01 \x03(\x0b\x32\x19.merganser.v1.ListedState\x12\x0c\n\x04next\x18\x02 \x01(\x0c\"g\n\x0bListedState\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x1a\n\rexpires_at_ms\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05state\x18\x04 \x01(\x0c\x42\x10\n\x0e_expires_at_ms\"l\n\x12ListChangedRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x0c\x12\x12\n\nfirst_slot\x18\x03 \x01(\r\x12\x11\n\tlast_slot\x18\x04 \x01(\r\x12\r\n\x05local\x18\x05 \x01(\x08\"V\n\x10ListChangedReply\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x0c\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x16\n\x0eunknown_reason\x18\x04 \x01(\t\"k\n\x10GetStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\x0c\x12\"\n\x04read\x18\x03 \x01(\x0b\x32\x14.merganser.v1.Quorum\x12\x13\n\x0bunthrottled\x18\x04 \x01(\x08\" \n\x0eGetStatesReply\x12\x0e\n\x06states\x18\x01 \x03(\x0c\"E\n\x13RecordBackupRequest\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x11\n\tkeyspaces\x18\x02 \x03(\t\x12\x0f\n\x07partial\x18\x03 \x01(\x08\"\x13\n\x11RecordBackupReply\"r\n\x13\x42\x65ginRestoreRequest\x12\x35\n\x08keyspace\x18\x01 \x01(\x0b\x32#.merganser.v1.CreateKeyspaceRequest\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x14\n\x0cpolicy_epoch\x18\x03 \x01(\x04\"%\n\x11\x42\x65ginRestoreReply\x12\x10\n\x08\x66inished\x18\x01 \x01(\x08\"x\n\x13ImportStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12*\n\x05items\x18\x02 \x03(\x0b\x32\x1b.merganser.v1.ImportedState\x12#\n\x05write\x18\x03 \x01(\x0b\x32\x14.merganser.v1.Quorum\"+\n\rImportedState\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05state\x18\x02 \x01(\x0c\"\x13\n\x11ImportStatesReply\"8\n\x14\x46inishRestoreRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\"\x14\n\x12\x46inishRestoreReply2\x94\x05\n\x07\x42\x61\x63kups\x12R\n\x08\x44\x65scribe\x12#.merganser.v1.DescribeBackupRequest\x1a!.merganser.v1.DescribeBackupReply\x12L\n\nListStates\x12\x1f.merganser.v1.ListStatesRequest\x1a\x1d.merganser.v1.ListStatesReply\x12O\n\x0bListChanged\x12 .merganser.v1.ListChangedRequest\x1a\x1e.merganser.v1.ListChangedReply\x12I\n\tGetStates\x12\x1e.merganser.v1.GetStatesRequest\x1a\x1c.merganser.v1.GetStatesReply\x12L\n\x06Record\x12!.merganser.v1.RecordBackupRequest\x1a\x1f.merganser.v1.RecordBackupReply\x12R\n\x0c\x42\x65ginRestore\x12!.merganser.v1.BeginRestoreRequest\x1a\x1f.merganser.v1.BeginRestoreReply\x12R\n\x0cImportStates\x12!.merganser.v1.ImportStatesRequest\x1a\x1f.merganser.v1.ImportStatesReply\x12U\n\rFinishRestore\x12\".merganser.v1.FinishRestoreRequest\x1a .merganser.v1.FinishRestoreReplyB;\n\x0cmerganser.v1B\x11\x42\x61\x63kupsOuterClassZ\x18merganser/v1;merganserv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amerganser/v1/backups.proto\x12\x0cmerganser.v1\x1a\x1cmerganser/v1/keyspaces.proto\x1a\x15merganser/v1/kv.proto\")\n\x15\x44\x65scribeBackupRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\"c\n\x13\x44\x65scribeBackupReply\x12\x32\n\tkeyspaces\x18\x01 \x03(\x0b\x32\x1f.merganser.v1.DescribedKeyspace\x12\x18\n\x10metadata_version\x18\x02 \x01(\x04\"`\n\x11\x44\x65scribedKeyspace\x12(\n\x08keyspace\x18\x01 \x01(\x0b\x32\x16.merganser.v1.Keyspace\x12\n\n\x02id\x18\x02 \x01(\r\x12\x15\n\rrestored_from\x18\x03 \x01(\t\"\xcd\x01\n\x11ListStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x10\n\x08segments\x18\x02 \x01(\r\x12\x0f\n\x07segment\x18\x03 \x01(\r\x12\x0c\n\x04page\x18\x04 \x01(\x0c\x12\"\n\x04read\x18\x05 \x01(\x0b\x32\x14.merganser.v1.Quorum\x12\x14\n\x0c\x64igests_only\x18\x06 \x01(\x08\x12\x13\n\x0bunthrottled\x18\x07 \x01(\x08\x12&\n\x05slots\x18\x08 \x01(\x0b\x32\x17.merganser.v1.SlotRange\"(\n\tSlotRange\x12\r\n\x05\x66irst\x18\x01 \x01(\r\x12\x0c\n\x04last\x18\x02 \x01(\r\"I\n\x0fListStatesReply\x12(\n\x05items\x18\x01 \x03(\x0b\x32\x19.merganser.v1.ListedState\x12\x0c\n\x04next\x18\x02 \x01(\x0c\"g\n\x0bListedState\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x1a\n\rexpires_at_ms\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05state\x18\x04 \x01(\x0c\x42\x10\n\x0e_expires_at_ms\"l\n\x12ListChangedRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x0c\x12\x12\n\nfirst_slot\x18\x03 \x01(\r\x12\x11\n\tlast_slot\x18\x04 \x01(\r\x12\r\n\x05local\x18\x05 \x01(\x08\"\xba\x01\n\x10ListChangedReply\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x0c\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x16\n\x0eunknown_reason\x18\x04 \x01(\t\x12.\n\runknown_slots\x18\x05 \x03(\x0b\x32\x17.merganser.v1.SlotRange\x12\x32\n\x11unavailable_slots\x18\x06 \x03(\x0b\x32\x17.merganser.v1.SlotRange\"k\n\x10GetStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\x0c\x12\"\n\x04read\x18\x03 \x01(\x0b\x32\x14.merganser.v1.Quorum\x12\x13\n\x0bunthrottled\x18\x04 \x01(\x08\" \n\x0eGetStatesReply\x12\x0e\n\x06states\x18\x01 \x03(\x0c\"E\n\x13RecordBackupRequest\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x11\n\tkeyspaces\x18\x02 \x03(\t\x12\x0f\n\x07partial\x18\x03 \x01(\x08\"\x13\n\x11RecordBackupReply\"r\n\x13\x42\x65ginRestoreRequest\x12\x35\n\x08keyspace\x18\x01 \x01(\x0b\x32#.merganser.v1.CreateKeyspaceRequest\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x14\n\x0cpolicy_epoch\x18\x03 \x01(\x04\"%\n\x11\x42\x65ginRestoreReply\x12\x10\n\x08\x66inished\x18\x01 \x01(\x08\"x\n\x13ImportStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12*\n\x05items\x18\x02 \x03(\x0b\x32\x1b.merganser.v1.ImportedState\x12#\n\x05write\x18\x03 \x01(\x0b\x32\x14.merganser.v1.Quorum\"+\n\rImportedState\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05state\x18\x02 \x01(\x0c\"\x13\n\x11ImportStatesReply\"8\n\x14\x46inishRestoreRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\"\x14\n\x12\x46inishRestoreReply2\x94\x05\n\x07\x42\x61\x63kups\x12R\n\x08\x44\x65scribe\x12#.merganser.v1.DescribeBackupRequest\x1a!.merganser.v1.DescribeBackupReply\x12L\n\nListStates\x12\x1f.merganser.v1.ListStatesRequest\x1a\x1d.merganser.v1.ListStatesReply\x12O\n\x0bListChanged\x12 .merganser.v1.ListChangedRequest\x1a\x1e.merganser.v1.ListChangedReply\x12I\n\tGetStates\x12\x1e.merganser.v1.GetStatesRequest\x1a\x1c.merganser.v1.GetStatesReply\x12L\n\x06Record\x12!.merganser.v1.RecordBackupRequest\x1a\x1f.merganser.v1.RecordBackupReply\x12R\n\x0c\x42\x65ginRestore\x12!.merganser.v1.BeginRestoreRequest\x1a\x1f.merganser.v1.BeginRestoreReply\x12R\n\x0cImportStates\x12!.merganser.v1.ImportStatesRequest\x1a\x1f.merganser.v1.ImportStatesReply\x12U\n\rFinishRestore\x12\".merganser.v1.FinishRestoreRequest\x1a .merganser.v1.FinishRestoreReplyB;\n\x0cmerganser.v1B\x11\x42\x61\x63kupsOuterClassZ\x18merganser/v1;merganserv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -31,37 +31,39 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_DESCRIBEDKEYSPACE']._serialized_start=241
   _globals['_DESCRIBEDKEYSPACE']._serialized_end=337
   _globals['_LISTSTATESREQUEST']._serialized_start=340
-  _globals['_LISTSTATESREQUEST']._serialized_end=505
-  _globals['_LISTSTATESREPLY']._serialized_start=507
-  _globals['_LISTSTATESREPLY']._serialized_end=580
-  _globals['_LISTEDSTATE']._serialized_start=582
-  _globals['_LISTEDSTATE']._serialized_end=685
-  _globals['_LISTCHANGEDREQUEST']._serialized_start=687
-  _globals['_LISTCHANGEDREQUEST']._serialized_end=795
-  _globals['_LISTCHANGEDREPLY']._serialized_start=797
-  _globals['_LISTCHANGEDREPLY']._serialized_end=883
-  _globals['_GETSTATESREQUEST']._serialized_start=885
-  _globals['_GETSTATESREQUEST']._serialized_end=992
-  _globals['_GETSTATESREPLY']._serialized_start=994
-  _globals['_GETSTATESREPLY']._serialized_end=1026
-  _globals['_RECORDBACKUPREQUEST']._serialized_start=1028
-  _globals['_RECORDBACKUPREQUEST']._serialized_end=1097
-  _globals['_RECORDBACKUPREPLY']._serialized_start=1099
-  _globals['_RECORDBACKUPREPLY']._serialized_end=1118
-  _globals['_BEGINRESTOREREQUEST']._serialized_start=1120
-  _globals['_BEGINRESTOREREQUEST']._serialized_end=1234
-  _globals['_BEGINRESTOREREPLY']._serialized_start=1236
-  _globals['_BEGINRESTOREREPLY']._serialized_end=1273
-  _globals['_IMPORTSTATESREQUEST']._serialized_start=1275
-  _globals['_IMPORTSTATESREQUEST']._serialized_end=1395
-  _globals['_IMPORTEDSTATE']._serialized_start=1397
-  _globals['_IMPORTEDSTATE']._serialized_end=1440
-  _globals['_IMPORTSTATESREPLY']._serialized_start=1442
-  _globals['_IMPORTSTATESREPLY']._serialized_end=1461
-  _globals['_FINISHRESTOREREQUEST']._serialized_start=1463
-  _globals['_FINISHRESTOREREQUEST']._serialized_end=1519
-  _globals['_FINISHRESTOREREPLY']._serialized_start=1521
-  _globals['_FINISHRESTOREREPLY']._serialized_end=1541
-  _globals['_BACKUPS']._serialized_start=1544
-  _globals['_BACKUPS']._serialized_end=2204
+  _globals['_LISTSTATESREQUEST']._serialized_end=545
+  _globals['_SLOTRANGE']._serialized_start=547
+  _globals['_SLOTRANGE']._serialized_end=587
+  _globals['_LISTSTATESREPLY']._serialized_start=589
+  _globals['_LISTSTATESREPLY']._serialized_end=662
+  _globals['_LISTEDSTATE']._serialized_start=664
+  _globals['_LISTEDSTATE']._serialized_end=767
+  _globals['_LISTCHANGEDREQUEST']._serialized_start=769
+  _globals['_LISTCHANGEDREQUEST']._serialized_end=877
+  _globals['_LISTCHANGEDREPLY']._serialized_start=880
+  _globals['_LISTCHANGEDREPLY']._serialized_end=1066
+  _globals['_GETSTATESREQUEST']._serialized_start=1068
+  _globals['_GETSTATESREQUEST']._serialized_end=1175
+  _globals['_GETSTATESREPLY']._serialized_start=1177
+  _globals['_GETSTATESREPLY']._serialized_end=1209
+  _globals['_RECORDBACKUPREQUEST']._serialized_start=1211
+  _globals['_RECORDBACKUPREQUEST']._serialized_end=1280
+  _globals['_RECORDBACKUPREPLY']._serialized_start=1282
+  _globals['_RECORDBACKUPREPLY']._serialized_end=1301
+  _globals['_BEGINRESTOREREQUEST']._serialized_start=1303
+  _globals['_BEGINRESTOREREQUEST']._serialized_end=1417
+  _globals['_BEGINRESTOREREPLY']._serialized_start=1419
+  _globals['_BEGINRESTOREREPLY']._serialized_end=1456
+  _globals['_IMPORTSTATESREQUEST']._serialized_start=1458
+  _globals['_IMPORTSTATESREQUEST']._serialized_end=1578
+  _globals['_IMPORTEDSTATE']._serialized_start=1580
+  _globals['_IMPORTEDSTATE']._serialized_end=1623
+  _globals['_IMPORTSTATESREPLY']._serialized_start=1625
+  _globals['_IMPORTSTATESREPLY']._serialized_end=1644
+  _globals['_FINISHRESTOREREQUEST']._serialized_start=1646
+  _globals['_FINISHRESTOREREQUEST']._serialized_end=1702
+  _globals['_FINISHRESTOREREPLY']._serialized_start=1704
+  _globals['_FINISHRESTOREREPLY']._serialized_end=1724
+  _globals['_BACKUPS']._serialized_start=1727
+  _globals['_BACKUPS']._serialized_end=2387
 # @@protoc_insertion_point(module_scope)

@@ -32,7 +32,7 @@ class DescribedKeyspace(_message.Message):
     def __init__(self, keyspace: _Optional[_Union[_keyspaces_pb2.Keyspace, _Mapping]] = ..., id: _Optional[int] = ..., restored_from: _Optional[str] = ...) -> None: ...
 
 class ListStatesRequest(_message.Message):
-    __slots__ = ("keyspace", "segments", "segment", "page", "read", "digests_only", "unthrottled")
+    __slots__ = ("keyspace", "segments", "segment", "page", "read", "digests_only", "unthrottled", "slots")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     SEGMENTS_FIELD_NUMBER: _ClassVar[int]
     SEGMENT_FIELD_NUMBER: _ClassVar[int]
@@ -40,6 +40,7 @@ class ListStatesRequest(_message.Message):
     READ_FIELD_NUMBER: _ClassVar[int]
     DIGESTS_ONLY_FIELD_NUMBER: _ClassVar[int]
     UNTHROTTLED_FIELD_NUMBER: _ClassVar[int]
+    SLOTS_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     segments: int
     segment: int
@@ -47,7 +48,16 @@ class ListStatesRequest(_message.Message):
     read: _kv_pb2.Quorum
     digests_only: bool
     unthrottled: bool
-    def __init__(self, keyspace: _Optional[str] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., digests_only: bool = ..., unthrottled: bool = ...) -> None: ...
+    slots: SlotRange
+    def __init__(self, keyspace: _Optional[str] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., digests_only: bool = ..., unthrottled: bool = ..., slots: _Optional[_Union[SlotRange, _Mapping]] = ...) -> None: ...
+
+class SlotRange(_message.Message):
+    __slots__ = ("first", "last")
+    FIRST_FIELD_NUMBER: _ClassVar[int]
+    LAST_FIELD_NUMBER: _ClassVar[int]
+    first: int
+    last: int
+    def __init__(self, first: _Optional[int] = ..., last: _Optional[int] = ...) -> None: ...
 
 class ListStatesReply(_message.Message):
     __slots__ = ("items", "next")
@@ -84,16 +94,20 @@ class ListChangedRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., first_slot: _Optional[int] = ..., last_slot: _Optional[int] = ..., local: bool = ...) -> None: ...
 
 class ListChangedReply(_message.Message):
-    __slots__ = ("keys", "cursor", "more", "unknown_reason")
+    __slots__ = ("keys", "cursor", "more", "unknown_reason", "unknown_slots", "unavailable_slots")
     KEYS_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_REASON_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_SLOTS_FIELD_NUMBER: _ClassVar[int]
+    UNAVAILABLE_SLOTS_FIELD_NUMBER: _ClassVar[int]
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     cursor: bytes
     more: bool
     unknown_reason: str
-    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., more: bool = ..., unknown_reason: _Optional[str] = ...) -> None: ...
+    unknown_slots: _containers.RepeatedCompositeFieldContainer[SlotRange]
+    unavailable_slots: _containers.RepeatedCompositeFieldContainer[SlotRange]
+    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., more: bool = ..., unknown_reason: _Optional[str] = ..., unknown_slots: _Optional[_Iterable[_Union[SlotRange, _Mapping]]] = ..., unavailable_slots: _Optional[_Iterable[_Union[SlotRange, _Mapping]]] = ...) -> None: ...
 
 class GetStatesRequest(_message.Message):
     __slots__ = ("keyspace", "keys", "read", "unthrottled")

@@ -1,20 +1,20 @@
 //! Names the keys that have changed since a backup's cursor, without reading them.
 //!
-//! A backup must not miss a key even for a moment, so this is stricter than a feed. It needs the log of every node
-//! that the backup reads, and a cursor is valid only for one plan and one boot of each of them. No key can then have
-//! moved, and no disk can have been lost or rolled back.
+//! A backup must not miss a key even for a moment, so this is stricter than a feed. A slot needs the log of every
+//! replica that the backup reads, under one plan and one boot of each. No key can then have moved, and no disk can
+//! have been lost or rolled back. The reply names all other slots as unknown.
 //!
 //! ```text
-//!   cursor   fingerprint of those conditions │ a position for each log
+//!   cursor   fingerprint of the plan and the keyspace │ for each log: 0, or 1 │ boot id │ position
 //! ```
 
 use super::{REQUESTS_MAX, overloaded};
 use crate::base::id::{DiskId, Millis, NodeId, OpId};
-use crate::base::wire::{Reader, Writer};
+use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
 use crate::model::change_log::Position;
 use crate::model::request::{
-    BackupScope, Changes, ChangesReply, Item, Outcome, ResetCause, SCAN_PAGE_BYTES_MAX,
+    BackupScope, Changes, ChangesReply, Item, Outcome, ResetCause, SCAN_PAGE_BYTES_MAX, UnknownSlots,
 };
 use crate::protocol::message::Message;
 use crate::protocol::message::change_log::{LogMessage, LogPage, LogRequest};
@@ -27,9 +27,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The logs that a backup needs.
-#[derive(PartialEq)]
 struct Logs {
-    disks: BTreeMap<NodeId, DiskId>,
+    /// The disk and the boot id of each node, unless it is down.
+    boots: BTreeMap<NodeId, Option<(DiskId, u64)>>,
     fingerprint: [u8; blake3::OUT_LEN],
 }
 
@@ -52,36 +52,40 @@ impl Logs {
         // Even a local backup reads an atomic key from a majority of all its copies.
         let reads_remote = !scope.is_local || entry.settings.policy == Policy::Atomic;
         let (copies, _) = metadata.replica_map(entry).factors();
-        let mut disks = BTreeMap::new();
-        for member in ring.nodes() {
+        let mut boots = BTreeMap::new();
+        for (index, member) in ring.nodes().iter().enumerate() {
             let has_keys = member.weight > 0.0 && copies.copies_in(member.datacenter) > 0;
             if !has_keys || (cluster_view.is_remote(member.id) && !reads_remote) {
                 continue;
             }
             let boot = cluster_view.membership.boot_info_of(member.id);
-            let boot = boot.filter(|_| cluster_view.is_up(member.id)).ok_or(ResetCause::Unavailable)?;
-            conditions.put_u64(boot.disk.0);
-            conditions.put_u64(boot.boot_id);
-            disks.insert(member.id, boot.disk);
+            let boot = boot.filter(|_| cluster_view.is_up(member.id));
+            conditions.varint(index as u64);
+            boots.insert(member.id, boot.map(|boot| (boot.disk, boot.boot_id)));
         }
-        if disks.is_empty() {
+        if boots.values().all(Option::is_none) {
             return Err(ResetCause::Unavailable);
         }
-        Ok(Logs { disks, fingerprint: *blake3::hash(&conditions).as_bytes() })
+        Ok(Logs { boots, fingerprint: *blake3::hash(&conditions).as_bytes() })
     }
 
-    /// Returns the positions of a cursor, in the order of `disks`.
-    fn positions(&self, cursor: &Bytes) -> Result<Vec<Position>, ResetCause> {
-        if cursor.is_empty() {
-            return Err(ResetCause::NoCursor);
-        }
+    /// Returns the positions of a cursor that belong to the present boots of their nodes.
+    fn positions(&self, cursor: &Bytes) -> Result<BTreeMap<NodeId, Position>, Malformed> {
+        let mut positions = BTreeMap::new();
         if !cursor.starts_with(&self.fingerprint) {
-            return Err(ResetCause::OtherLogs);
+            return Ok(positions);
         }
         let mut reader = Reader::new(cursor.slice(self.fingerprint.len()..));
-        (0..self.disks.len())
-            .map(|_| Position::read(&mut reader).map_err(|_| ResetCause::OtherLogs))
-            .collect()
+        for (node, boot) in &self.boots {
+            if reader.u8("presence")? == 0 {
+                continue;
+            }
+            let (boot_id, position) = (reader.u64("boot")?, Position::read(&mut reader)?);
+            if boot.is_some_and(|(_, present)| present == boot_id) {
+                positions.insert(*node, position);
+            }
+        }
+        Ok(positions)
     }
 }
 
@@ -91,57 +95,99 @@ pub(super) struct BackupPoll {
     entry: Arc<KeyspaceEntry>,
     scope: BackupScope,
     logs: Logs,
-    /// The positions of the request's cursor, or why it has none that are valid.
-    after: Result<Vec<Position>, ResetCause>,
+    has_cursor: bool,
+    /// The valid positions of the request's cursor.
+    after: BTreeMap<NodeId, Position>,
+    awaited: BTreeSet<NodeId>,
     pages: BTreeMap<NodeId, LogPage>,
     due: Millis,
 }
 
 impl BackupPoll {
-    /// Returns the positions after which the pages begin, unless entries after those are missing.
-    fn continued(&self) -> Result<Vec<Position>, ResetCause> {
-        let positions = self.after.clone()?;
-        for (after, page) in positions.iter().zip(self.pages.values()) {
-            if *after < page.trimmed {
-                return Err(ResetCause::Trimmed);
-            }
-            let is_other_log = after.boots != page.end.boots || page.end < *after;
-            if is_other_log || page.entries.iter().any(|(_, entry)| entry.is_gap()) {
-                return Err(ResetCause::Lost);
-            }
+    /// Returns the position after which a node's page begins, unless entries after the cursor may be missing.
+    fn continued(&self, node: NodeId, page: &LogPage) -> Result<Position, ResetCause> {
+        if !self.has_cursor {
+            return Err(ResetCause::NoCursor);
         }
-        Ok(positions)
+        let after = *self.after.get(&node).ok_or(ResetCause::OtherLogs)?;
+        if after < page.trimmed {
+            return Err(ResetCause::Trimmed);
+        }
+        let is_other_log = after.boots != page.end.boots || page.end < after;
+        if is_other_log || page.entries.iter().any(|(_, entry)| entry.is_gap()) {
+            return Err(ResetCause::Lost);
+        }
+        Ok(after)
     }
 
     fn reply(&self, cluster_view: &ClusterView) -> ChangesReply {
-        let is_same = Logs::of(cluster_view, &self.entry, self.scope).is_ok_and(|logs| logs == self.logs);
-        if !is_same || self.pages.len() < self.logs.disks.len() {
-            return without_cursor(ResetCause::Unavailable);
-        }
-        let mut cursor = BytesMut::from(&self.logs.fingerprint[..]);
-        let positions = match self.continued() {
-            Ok(positions) => positions,
-            Err(cause) => {
-                for page in self.pages.values() {
-                    page.end.put(&mut cursor);
-                }
-                return ChangesReply { cursor: cursor.freeze(), ..without_cursor(cause) };
-            }
+        let present = match Logs::of(cluster_view, &self.entry, self.scope) {
+            Ok(logs) if logs.fingerprint == self.logs.fingerprint => logs,
+            _ => return without_cursor(ResetCause::Unavailable),
         };
+        let mut cursor = BytesMut::from(&self.logs.fingerprint[..]);
         let (mut keys, mut bytes, mut more) = (BTreeSet::new(), 0, false);
-        for (mut position, page) in positions.into_iter().zip(self.pages.values()) {
-            if bytes < SCAN_PAGE_BYTES_MAX {
-                for (_, entry) in &page.entries {
-                    bytes += entry.key.len();
-                    keys.insert(entry.key.clone());
+        let mut causes = BTreeMap::new();
+        for (node, boot) in &self.logs.boots {
+            let page = self.pages.get(node).filter(|_| present.boots.get(node) == Some(boot));
+            let (Some(page), Some((_, boot_id))) = (page, *boot) else {
+                causes.insert(*node, ResetCause::Unavailable);
+                cursor.put_u8(0);
+                continue;
+            };
+            let position = match self.continued(*node, page) {
+                Ok(after) if bytes >= SCAN_PAGE_BYTES_MAX => after,
+                Ok(_) => {
+                    for (_, entry) in &page.entries {
+                        bytes += entry.key.len();
+                        keys.insert(entry.key.clone());
+                    }
+                    page.upto
                 }
-                position = page.upto;
-            }
+                Err(cause) => {
+                    causes.insert(*node, cause);
+                    page.end
+                }
+            };
             more |= position < page.end;
+            cursor.put_u8(1);
+            cursor.put_u64(boot_id);
             position.put(&mut cursor);
         }
-        let items = keys.into_iter().map(|key| Item { key, got: None }).collect();
-        ChangesReply { items, cursor: cursor.freeze(), more, ..ChangesReply::default() }
+        ChangesReply {
+            items: keys.into_iter().map(|key| Item { key, got: None }).collect(),
+            cursor: cursor.freeze(),
+            reset: causes.values().next().copied(),
+            more,
+            unknown: self.slots_of(cluster_view, &causes),
+            ..ChangesReply::default()
+        }
+    }
+
+    /// Returns the wanted slots of which any of these nodes is a replica.
+    fn slots_of(
+        &self,
+        cluster_view: &ClusterView,
+        causes: &BTreeMap<NodeId, ResetCause>,
+    ) -> Vec<UnknownSlots> {
+        let mut unknown: Vec<UnknownSlots> = Vec::new();
+        let (first, last) = self.scope.slots;
+        for overlap in cluster_view.replica_map(&self.entry).overlaps_between(first, last) {
+            if !overlap.read.iter().any(|node| causes.contains_key(node)) {
+                continue;
+            }
+            let is_unavailable =
+                overlap.read.iter().any(|node| causes.get(node) == Some(&ResetCause::Unavailable));
+            match unknown.last_mut() {
+                Some(before)
+                    if before.last.0 + 1 == overlap.first.0 && before.is_unavailable == is_unavailable =>
+                {
+                    before.last = overlap.last
+                }
+                _ => unknown.push(UnknownSlots { first: overlap.first, last: overlap.last, is_unavailable }),
+            }
+        }
+        unknown
     }
 }
 
@@ -168,13 +214,16 @@ impl Coordinator {
             Ok(logs) => logs,
             Err(cause) => return origin.answer(ctx, cluster_view, Outcome::Changes(without_cursor(cause))),
         };
-        let (op, after) = (ctx.op(), logs.positions(&changes.cursor));
-        for (index, (node, disk)) in logs.disks.iter().enumerate() {
+        let (op, after) = (ctx.op(), logs.positions(&changes.cursor).unwrap_or_default());
+        let (has_cursor, mut awaited) = (!changes.cursor.is_empty(), BTreeSet::new());
+        for (node, boot) in &logs.boots {
+            let Some((disk, _)) = boot else { continue };
+            awaited.insert(*node);
             let request = LogRequest {
                 keyspace: entry.id,
                 epoch: entry.settings.feed_history.epoch,
                 disk: *disk,
-                after: after.as_ref().map_or(Position::END, |positions| positions[index]),
+                after: after.get(node).copied().unwrap_or(Position::END),
                 slots: vec![scope.slots],
                 entries_max: changes.limit,
                 last_seen: None,
@@ -182,7 +231,17 @@ impl Coordinator {
             ctx.send(*node, Message::Log(ctx.plan, LogMessage::Read(op, request)));
         }
         ctx.set_timer(due, Timer::Feed(op));
-        let poll = BackupPoll { origin, entry, scope, logs, after, pages: BTreeMap::new(), due };
+        let poll = BackupPoll {
+            origin,
+            entry,
+            scope,
+            logs,
+            has_cursor,
+            after,
+            awaited,
+            pages: BTreeMap::new(),
+            due,
+        };
         self.feeds.backups.insert(op, poll);
     }
 
@@ -195,17 +254,16 @@ impl Coordinator {
         page: Option<LogPage>,
     ) {
         let Some(poll) = self.feeds.backups.get_mut(&op) else { return };
-        if !poll.logs.disks.contains_key(&from) || poll.pages.contains_key(&from) {
+        if !poll.awaited.remove(&from) {
             return;
         }
         // A rebuild stores keys without logging them.
         if let Some(page) = page.filter(|page| !page.is_rebuilding) {
             poll.pages.insert(from, page);
-            if poll.pages.len() < poll.logs.disks.len() {
-                return;
-            }
         }
-        self.end_backup_poll(ctx, cluster_view, op);
+        if poll.awaited.is_empty() {
+            self.end_backup_poll(ctx, cluster_view, op);
+        }
     }
 
     /// Replies to a backup's request, if there is one with this id.

@@ -8,7 +8,7 @@ use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase};
 use crate::model::request::{
     BackupScope, Basis, Changes, ChangesReply, Level, Operation, Outcome, Presence, Problem, Request,
-    ResetCause, Segment,
+    ResetCause, Scan, Segment, Show, UnknownSlots,
 };
 use crate::model::storage_key;
 use crate::protocol::admin::{AdminReply, AdminRequest, When};
@@ -655,7 +655,8 @@ fn a_backup_needs_the_same_logs() {
     cluster.crash(2, true);
     cluster.run_for(5_000);
     let reply = backup.clone().next(&mut cluster, 0).unwrap();
-    assert!(reply.reset == Some(ResetCause::Unavailable) && reply.cursor.is_empty());
+    assert_eq!(reply.reset, Some(ResetCause::Unavailable));
+    assert_eq!(reply.unknown, [UnknownSlots { first: Slot(0), last: Slot(u16::MAX), is_unavailable: true }]);
     cluster.boot(2);
     cluster.run_for(5_000);
     assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::OtherLogs]);
@@ -664,6 +665,45 @@ fn a_backup_needs_the_same_logs() {
     assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::OtherLogs]);
     replace(&mut cluster, 2);
     assert_eq!(backup.follow(&mut cluster, 0).0, [ResetCause::OtherLogs]);
+}
+
+#[test]
+fn a_backup_lists_only_one_nodes_slots() {
+    let mut cluster = lww(8);
+    let mut backup = backup(&mut cluster);
+    write(&mut cluster, 0, 0..40);
+    let logged_by_node = entries(&cluster, 2).len();
+    backup.changes.limit = 100;
+    cluster.crash(2, true);
+    cluster.run_for(5_000);
+    let reply = backup.next(&mut cluster, 0).unwrap();
+    assert_eq!(reply.items.len(), 40);
+    let mut unknown = reply.unknown;
+    assert!(unknown.iter().all(|slots| slots.is_unavailable));
+    assert_eq!(backup.next(&mut cluster, 1).unwrap().unknown, unknown);
+
+    let mut listed = 0;
+    for slots in &mut unknown {
+        let scan = Scan {
+            slots: Some((slots.first, slots.last)),
+            limit: 100,
+            show: Show::Digests,
+            ..Scan::default()
+        };
+        let request = Request::strict("k".into(), Bytes::new(), Level::Quorum, Operation::Scan(scan));
+        let Outcome::Scanned(page) = cluster.call(0, request) else { panic!("no page") };
+        assert_eq!(page.next, None);
+        listed += page.states.len();
+        slots.is_unavailable = false;
+    }
+    println!("with 1 of 8 nodes down, {listed} of 40 keys are listed");
+    assert_eq!(listed, logged_by_node);
+    assert!((1..30).contains(&listed));
+
+    cluster.boot(2);
+    cluster.run_for(5_000);
+    assert_eq!(backup.next(&mut cluster, 0).unwrap().unknown, unknown);
+    assert!(backup.next(&mut cluster, 0).unwrap().unknown.is_empty());
 }
 
 #[test]
