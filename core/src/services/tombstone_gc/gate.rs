@@ -10,7 +10,7 @@ use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, KeyState, Stamp, codec};
 use crate::protocol::event::{Effect, Effects, Record};
-use crate::protocol::message::tombstone_gc::{GcCandidate, TombstoneGcMessage};
+use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate, TombstoneGcMessage};
 use bytes::Bytes;
 
 impl GcMarkers {
@@ -65,16 +65,19 @@ impl GcMarkers {
     /// may hold a version that is dead by the time of the last reply, and the read would show it next to its
     /// successor. Returns `None` if the state is unchanged.
     pub(crate) fn filter_read(&self, storage_key: &Bytes, gathered: &KeyState) -> Option<KeyState> {
-        let gc_marker = self.in_force(storage_key)?;
+        let mut gc_marker = self.in_force(storage_key)?;
+        // The agreed state stays, because its repair tells a replica that it has missed the `Close`.
+        let is_deleted = gc_marker.fate == GcAction::Remove
+            && (gc_marker.closed || gc_marker.is_agreed)
+            && !gc_marker.is_of(gathered)
+            && gc_marker.filter(gathered) == Filtered::Covered;
+        if is_deleted && !gc_marker.closed {
+            // The replicas may have received the `Close` before this node.
+            gc_marker.to_mut().closed = true;
+        }
         match gathered {
             KeyState::Causal(siblings) => gc_marker.without_dead(siblings).map(KeyState::Causal),
-            KeyState::Lww(_) | KeyState::Lattice(_) => {
-                // The agreed state stays, because its repair tells a replica that it has missed the `Close`.
-                let is_outdated = gc_marker.is_reaped()
-                    && !gc_marker.is_of(gathered)
-                    && gc_marker.filter(gathered) == Filtered::Covered;
-                is_outdated.then(|| KeyState::empty(gathered.kind()))
-            }
+            KeyState::Lww(_) | KeyState::Lattice(_) => is_deleted.then(|| KeyState::empty(gathered.kind())),
             KeyState::Atomic(_) => None,
         }
     }

@@ -340,6 +340,11 @@ impl TombstoneGc {
         if !self.holds_gc_markers(cluster_view, of.1, keyspace, &keys) {
             return self.send(of.0, TombstoneGcMessage::Held { round: of.1, held: false });
         }
+        if let Some(entry) = cluster_view.place.metadata_service.by_id(keyspace) {
+            for key in &keys {
+                self.gc_markers.agree(&Target::new(entry.clone(), key).storage_key);
+            }
+        }
         // If entries were lost, gossip delivers the missing ticks, and the coordinator repeats its request.
         let known = |(node, tick): &(NodeId, u64)| {
             cluster_view.membership.boot_info_of(*node).is_some_and(|boot_info| boot_info.tick >= *tick)

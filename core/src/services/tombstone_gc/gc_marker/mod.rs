@@ -34,6 +34,8 @@ pub(crate) struct GcMarker {
     retirement: Option<Arc<Retirement>>,
     /// What earlier closed rounds removed, oldest first.
     earlier: Vec<Arc<Retirement>>,
+    /// Whether all members have confirmed, so that others may have closed their markers already.
+    pub(super) is_agreed: bool,
     /// Whether all members have confirmed and held.
     pub(super) closed: bool,
     /// Whether the key has been written since the marker was created.
@@ -126,6 +128,7 @@ impl GcMarker {
             earlier,
             closed,
             touched,
+            is_agreed: false,
             is_withdrawn: false,
         }
     }

@@ -77,7 +77,14 @@ impl GcMarker {
 
     /// Returns whether the markers differ only in the progress of their round.
     pub(crate) fn is_packed_form_of(&self, active: &GcMarker) -> bool {
-        *self == GcMarker { round: OpId(0), touched: true, is_withdrawn: false, ..active.clone() }
+        *self
+            == GcMarker {
+                round: OpId(0),
+                touched: true,
+                is_agreed: false,
+                is_withdrawn: false,
+                ..active.clone()
+            }
     }
 
     /// Returns the actors whose dots the marker covers.

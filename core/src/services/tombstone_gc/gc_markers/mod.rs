@@ -206,6 +206,13 @@ impl GcMarkers {
         active.entry.gc_marker.round == round && !active.entry.gc_marker.is_withdrawn
     }
 
+    /// Records that all members have confirmed a key's state.
+    pub(super) fn agree(&mut self, storage_key: &Bytes) {
+        if let Some(gc_marker) = self.active_mut(storage_key) {
+            gc_marker.is_agreed = true;
+        }
+    }
+
     /// Withdraws this node's confirmation of a key's removal if `state` has gained a hidden version. Only the tombstone
     /// hides that version, so it would return without it.
     pub(super) fn withdraw_if_hiding(&mut self, storage_key: &Bytes, state: &KeyState) {
