@@ -172,7 +172,7 @@ impl BackupPoll {
     ) -> Vec<UnknownSlots> {
         let mut unknown: Vec<UnknownSlots> = Vec::new();
         let (first, last) = self.scope.slots;
-        for overlap in cluster_view.replica_map(&self.entry).overlaps_between(first, last) {
+        for overlap in cluster_view.metadata_service.replica_map(&self.entry).overlaps_between(first, last) {
             if !overlap.read.iter().any(|node| causes.contains_key(node)) {
                 continue;
             }
