@@ -155,6 +155,7 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
         is_bare: scan.bare,
         query: scan.query,
         segment: Segment { index: scan.segment, count: or_default(scan.segments, 1) },
+        slots: None,
         limit: or_default(scan.limit, limit),
         show: match v1::scan_request::Show::try_from(scan.show) {
             Ok(v1::scan_request::Show::Values) => {
