@@ -32,7 +32,8 @@ fn filled_with(policy: Policy, protocol: Protocol) -> Cluster {
         node.node_services.config.protocol = protocol;
     }
     cluster.keyspace("k", policy);
-    cluster.rounds(1);
+    // The scrub reads heads too, so its first pass must be over.
+    cluster.rounds(8);
     (0..KEYS).for_each(|index| cluster.write(0, Level::Count(2), &item(2 * index), "v"));
     cluster.rounds(1);
     cluster

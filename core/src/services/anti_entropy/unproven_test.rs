@@ -54,10 +54,13 @@ fn assert_waits_for_damage(mut cluster: Cluster, holds: fn(usize, &Message) -> b
     advance_until(&mut cluster, |it| !it.held.is_empty());
     let lost = stored_item(&cluster, 1);
     cluster.damage[0].push((lost.clone(), storage_key::after(&lost)));
-    cluster.release();
+    // The scrub would otherwise give the key up, because no other replica has it.
+    cluster.holds = |_, message| matches!(message, Message::Scrub(..));
+    cluster.queue.extend(cluster.held.drain(..));
     cluster.run_for(2_000);
     assert!(cluster.nodes[1].is_rebuilding() && !cluster.disks[1].contains_key(&lost));
     cluster.damage[0].clear();
+    cluster.release();
     advance_until(&mut cluster, |it| !it.nodes[1].is_rebuilding());
     cluster.assert_equal(KEYS);
 }
