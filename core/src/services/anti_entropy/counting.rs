@@ -219,8 +219,9 @@ impl AntiEntropy {
         if !is_whole {
             reading.slots.iter_mut().for_each(|(_, begun, _)| *begun = None);
         }
-        let (is_truncated, upto) = (page.next.is_some(), page.next.unwrap_or(to));
-        self.range_digests.read(number, is_whole.then(|| Shares { keys, to: upto.clone(), is_truncated }));
+        let (is_in_large_slot, upto) = (page.next.is_some(), page.next.unwrap_or(to));
+        self.range_digests
+            .read(number, is_whole.then(|| Shares { keys, to: upto.clone(), is_in_large_slot }));
         let has_more = upto < reading.to;
         let others = counting.beginning.take().filter(|_| has_more);
         let others = others.and_then(|beginning| self.others_of_slot(&counting, beginning));

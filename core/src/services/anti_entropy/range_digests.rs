@@ -53,8 +53,8 @@ pub(super) struct Shares {
     pub(super) keys: Vec<(Bytes, Share)>,
     /// The exclusive end of the page.
     pub(super) to: Bytes,
-    /// Whether the requested range has more keys than this page.
-    pub(super) is_truncated: bool,
+    /// Whether the page shows that its slot is large, for example because it is full.
+    pub(super) is_in_large_slot: bool,
 }
 
 impl RangeDigests {
@@ -90,7 +90,7 @@ impl RangeDigests {
             return;
         };
         let slot = storage_key::object_range(storage_key::keyspace_of(&from), storage_key::slot_at(&from));
-        let is_large = shares.is_truncated || self.any_within(&slot.0, &slot.1);
+        let is_large = shares.is_in_large_slot || self.any_within(&slot.0, &slot.1);
         if !is_large || shares.to > slot.1 || self.any_within(&from, &shares.to) {
             return;
         }

@@ -139,8 +139,9 @@ impl AntiEntropy {
             self.budget.spend(head_bytes(&page));
             let (keys, is_whole) = shares_of(ctx, page.entries);
             if is_whole && page.damaged.is_empty() {
-                shares =
-                    Some(Shares { keys, is_truncated: page.next.is_some(), to: page.next.unwrap_or(to) });
+                // A peer's part may be smaller than a page.
+                let is_in_large_slot = page.next.is_some() || keys.len() as u64 > ctx.config.large_slot_keys;
+                shares = Some(Shares { keys, is_in_large_slot, to: page.next.unwrap_or(to) });
             }
         }
         let Some(shares) = shares else {

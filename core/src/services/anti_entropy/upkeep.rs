@@ -301,8 +301,8 @@ impl AntiEntropy {
             let slot = storage_key::slot_at(storage_key);
             rescan.slots.iter_mut().filter(|(of, ..)| *of == slot).for_each(|(.., sum)| sum.add(*share));
         }
-        let (is_truncated, to) = (page.next.is_some(), page.next.unwrap_or(to));
-        self.range_digests.read(number, is_whole.then(|| Shares { keys, to: to.clone(), is_truncated }));
+        let (is_in_large_slot, to) = (page.next.is_some(), page.next.unwrap_or(to));
+        self.range_digests.read(number, is_whole.then(|| Shares { keys, to: to.clone(), is_in_large_slot }));
         if to < rescan.to {
             return self.rescan_from(ctx, to, rescan);
         }
