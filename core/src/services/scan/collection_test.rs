@@ -73,6 +73,32 @@ fn a_slow_scan_revives_no_key() {
 }
 
 #[test]
+fn a_slow_scan_revives_no_version() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Siblings);
+    let key = storage_key::object(cluster.nodes[0].catalog().keyspaces["k"].id, b"key");
+    cluster.wrote(1, Level::All, "old", Basis::Blind);
+    let outdated = cluster.disks[0][&key].clone();
+    // The new state lacks the old dot, as it does once that dot's actor is retired.
+    for disk in &mut cluster.disks {
+        disk.remove(&key);
+    }
+    cluster.wrote(2, Level::All, "new", Basis::Blind);
+    let repaired = cluster.disks[0].insert(key.clone(), outdated).expect("it was written");
+
+    cluster.holds = |_, message| matches!(message, Message::Pages(..));
+    let scan = Operation::Scan(Scan { limit: 10, show: Show::Counts, ..Scan::default() });
+    let ticket = cluster.send(0, Request::strict("k".into(), "".into(), Level::All, scan));
+    cluster.run();
+    assert_eq!(cluster.held.len(), 2);
+    cluster.disks[0].insert(key, repaired);
+    cluster.release();
+    let outcome = cluster.outcomes.remove(&ticket).expect("all replicas have replied");
+    let Outcome::Scanned(page) = outcome else { panic!("{outcome:?}") };
+    assert_eq!((page.counts.keys, page.counts.versions), (1, 1));
+}
+
+#[test]
 fn a_slow_get_revives_no_key() {
     for policy in [Policy::Siblings, Policy::Lww, Policy::Lattice(named("join"))] {
         for is_close_lost in [false, true] {

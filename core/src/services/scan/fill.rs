@@ -78,7 +78,7 @@ impl<W> Leg<W> {
             {
                 self.take_unsettled(storage_key, &copies);
             } else if is_doubtful(&copies) && !self.seen_once.contains(&storage_key) {
-                // Between two replies, an outdated value may have been repaired and its tombstone collected. That
+                // Between two replies, an outdated value may have been repaired and its dot collected. That
                 // can mislead only one of two successive rounds, so the next one begins at this key.
                 self.seen_once = joined.filter(|(_, it)| is_doubtful(it)).map(|(key, _)| key).collect();
                 self.seen_once.insert(storage_key.clone());

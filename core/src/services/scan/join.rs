@@ -55,9 +55,24 @@ impl Copies {
             && self.other_heads.iter().all(|head| digest(head) == digest(&self.record.head))
     }
 
-    /// Returns whether the key is live, but one of the `replicas` has no record of it.
+    /// Returns whether no copy covers all the others. An outdated copy looks like that once garbage collection has
+    /// removed its dots from the others.
+    pub(super) fn are_concurrent(&self) -> bool {
+        if self.other_heads.is_empty() {
+            return false;
+        }
+        let states = Vec::from_iter(self.heads().filter_map(|head| codec::outline(head).ok()));
+        let Some(mut joined) = states.first().cloned() else { return false };
+        for state in &states[1..] {
+            let _ = joined.sync(state);
+        }
+        let digest = joined.digest();
+        states.iter().all(|state| state.digest() != digest)
+    }
+
+    /// Returns whether the key is live, but one of the `replicas` has no record of it, or the copies are concurrent.
     pub(super) fn may_be_collected(&self, replicas: usize, wall: Millis) -> bool {
-        self.holders < replicas && self.sized(wall).is_some()
+        (self.holders < replicas || self.are_concurrent()) && self.sized(wall).is_some()
     }
 
     /// Returns whether an atomic key has no round in progress, and needs none for its expiry.

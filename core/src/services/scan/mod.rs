@@ -157,7 +157,7 @@ struct Leg<W> {
     only_conflicts: bool,
     /// Whether the next round must read all keys, to confirm a conflict that only some replicas reported.
     must_confirm: bool,
-    /// The live keys that only some replicas held in the last round that had to be repeated.
+    /// The live keys that were in doubt in the last round that had to be repeated.
     seen_once: BTreeSet<Bytes>,
     /// The request of this round, if it only skips deleted and expired keys.
     skip: Option<Skip>,

@@ -7,6 +7,7 @@
 //! Nothing waits for these replies. A run that too few of them cover gets an ordinary round, which handles
 //! every failure. `serve_ahead` is the replica's side.
 
+use super::join::Joined;
 use super::{Answer, HEADS_BYTES_MAX, Leg, Pages, RECORDS_MAX, Range, next_run, ranked, requirement};
 use crate::base::id::{NodeId, OpId};
 use crate::base::record::Record;
@@ -76,10 +77,6 @@ impl Buffer {
     }
 }
 
-fn have_same_keys(one: &Rows, other: &Rows) -> bool {
-    one.iter().map(|row| row.key).eq(other.iter().map(|row| row.key))
-}
-
 impl ReadAhead {
     /// Notes how many records the answers for `part` hold.
     pub(super) fn observe(&mut self, answers: &[Answer], part: &Range) {
@@ -108,7 +105,7 @@ impl<W> Leg<W> {
         self.buffered_answers(&part, &required, &ranked(place, &required)).is_some()
     }
 
-    /// Returns the answers for a run, if enough of its `primaries` have sent them ahead, all with the same keys.
+    /// Returns the answers for a run, if enough of its `primaries` have sent them ahead, and no key is in doubt.
     pub(super) fn buffered_answers(
         &self,
         part: &Range,
@@ -125,8 +122,9 @@ impl<W> Leg<W> {
         }
         let answers = Vec::from_iter(replicas.iter().map(|node| buffers[node].answer(part)));
         // The buffers were read at different times. In between, one replica's outdated value may have been
-        // repaired and the other's tombstone collected, so their join would bring back a deleted key.
-        if !answers.iter().skip(1).all(|answer| have_same_keys(&answers[0].records, &answer.records)) {
+        // repaired and the other's tombstone collected, so their join would bring back a deleted key. Joining the
+        // same buffers again would confirm nothing.
+        if Joined::new(&answers, part).any(|(_, it)| it.holders < answers.len() || it.are_concurrent()) {
             return None;
         }
         let needs_values =
