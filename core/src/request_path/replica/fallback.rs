@@ -83,7 +83,7 @@ impl Replica {
         }
     }
 
-    /// Stores markers for these primaries in a separate batch.
+    /// Stores markers for these primaries in a separate batch, or with a write that waits for its head.
     pub(crate) fn mark(
         &mut self,
         ctx: &mut StepContext,
@@ -91,6 +91,10 @@ impl Replica {
         of: &Target,
         primaries: &[NodeId],
     ) {
+        // A marker that is stored ahead of its write could be replayed with the older state, and then dropped.
+        if let Some(read) = self.head_reads.get_mut(&of.storage_key) {
+            return read.add_markers(primaries);
+        }
         let (ops, kept) = components.keep_markers(ctx, of, primaries);
         if !ops.is_empty() {
             self.send_to_disk(ctx, Batch::of_hints(kept), ops, of.entry.settings.durability);

@@ -33,6 +33,16 @@ impl HeadRead {
     pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
         self.waiting.iter().map(|(_, record, _)| record)
     }
+
+    /// Adds markers for these primaries to the last waiting write.
+    pub(super) fn add_markers(&mut self, primaries: &[NodeId]) {
+        let (_, _, markers) = self.waiting.last_mut().expect("a head is read for a write");
+        for primary in primaries {
+            if !markers.contains(primary) {
+                markers.push(*primary);
+            }
+        }
+    }
 }
 
 /// A key with batches in flight, which another read of its head could miss.

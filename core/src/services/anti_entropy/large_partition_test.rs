@@ -2,12 +2,12 @@
 //! differs or is deleted.
 
 use super::Exchange;
-use crate::base::id::RequestId;
+use crate::base::id::{ClientTicket, RequestId};
 use crate::base::key;
 use crate::model::catalog::{Policy, Protocol};
-use crate::model::request::{Basis, Level, Operation, Outcome};
+use crate::model::request::{Basis, Level, Operation, Outcome, Request};
 use crate::model::storage_key;
-use crate::protocol::event::Effect;
+use crate::protocol::event::{Effect, Event};
 use crate::protocol::message::Message;
 use crate::scenario::Cluster;
 use bytes::Bytes;
@@ -112,6 +112,24 @@ fn overlapping_lww_writes_share_a_head() {
     cluster.advance(1);
     assert_eq!((single.get(), cluster.nodes[1].anti_entropy.stale_leaves()), (1, 0));
     cluster.assert_equal(KEYS);
+}
+
+#[test]
+fn a_marker_hint_waits_for_its_lww_write() {
+    let mut cluster = filled(Policy::Lww);
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+    let delete = Operation::Delete { basis: Basis::Blind, request_id: RequestId([9; 16]) };
+    let request = Request::strict("k".into(), item(0), Level::One, delete);
+    cluster.queue.push_back((0, Event::Client { ticket: ClientTicket(u64::MAX), request }));
+    cluster.run_until(|it| matches!(it.queue.front(), Some((0, Event::ReadDone { .. }))));
+    let head = cluster.queue.pop_front().expect("the head was read");
+    let fallback_after_ms = cluster.nodes[0].node_services.config.fallback_after_ms;
+    cluster.advance(fallback_after_ms + 1);
+    assert!(!cluster.nodes[0].hints.keeps_any());
+    cluster.queue.push_back(head);
+    cluster.run();
+    assert!(cluster.nodes[0].hints.keeps_any());
+    assert_eq!(cluster.nodes[0].anti_entropy.stale_leaves(), 0);
 }
 
 #[test]
