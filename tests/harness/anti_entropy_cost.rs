@@ -231,7 +231,8 @@ impl Pair {
             // Tombstone GC scans all keys once after a boot, which must not count as repair cost.
             let collect_period_ms = 0;
             let new = Config::new(members[index].ring.id, members.clone(), b"secret".to_vec());
-            let mut config = Config { collect_period_ms, ..new };
+            // The scrub reads heads too, and must not count as repair. At this rate it reads one page.
+            let mut config = Config { collect_period_ms, scrub_bytes_per_s: 1, ..new };
             if index == 1 && !both_start_rounds {
                 config.anti_entropy_period_ms = YEAR_MS;
             }
