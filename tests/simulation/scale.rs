@@ -5,12 +5,14 @@ use merganser_tests::sim::traffic::Kind;
 
 /// The kinds that are counted for each request. The others are counted for each node and second.
 const REQUESTS: [Kind; 3] = [Kind::Forward, Kind::Read, Kind::Replicate];
-const BACKGROUND: [Kind; 4] = [Kind::Consensus, Kind::Transfer, Kind::Scrub, Kind::Other];
+/// All other kinds, except gossip.
+const BACKGROUND: [Kind; 7] =
+    [Kind::Consensus, Kind::Decree, Kind::Transfer, Kind::Scrub, Kind::Collection, Kind::Repair, Kind::Other];
 /// The limit on a ratio that must not depend on the size. It exceeds 1 because a node sends nothing to itself: the
 /// simulated clients pick any node, which forwards 11 of 14 requests, or 137 of 140.
 const CONSTANT: f64 = 1.25;
-/// The limit on a ratio that is proportional to the members, and so about 10. The square would be 100.
-const LINEAR: f64 = 20.0;
+/// The limit on a ratio that is proportional to the members.
+const LINEAR: f64 = 10.0;
 /// The limit for the number of decrees. If the node that was down has missed some, every member sends them to it.
 const DECREES: f64 = 2.0;
 const ROUND_MEMBERS_MAX: usize = 32;
@@ -68,9 +70,9 @@ fn traffic_of_140_nodes() {
         // Each phase of a change is a decree that lists all members.
         check(&[Kind::Decree], DECREES, LINEAR),
         // A node compares its trees with every partner within six periods, however many there are.
-        check(&[Kind::Repair], LINEAR, LINEAR),
+        check(&[Kind::Repair], LINEAR, CONSTANT),
     ];
     assert_eq!(are_met, [true; 4]);
-    // Collection has no useful ratio: the two nodes block it for nearly all keys of the small cluster.
+    // Collection alone has no useful ratio, because the two nodes block it for different shares of the keys.
     assert!((1..=ROUND_MEMBERS_MAX).contains(&many.traffic.round_members_max), "{many:?}");
 }
