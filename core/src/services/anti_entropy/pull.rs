@@ -17,7 +17,7 @@ use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The number of peers that are pulled from at once. With the default rates, so many can fill the receiver's budget.
-const DONORS_MAX: usize = 4;
+const DONORS_MAX: usize = 8;
 
 /// The state of pulling a disk's keys.
 #[derive(Default)]
