@@ -101,6 +101,9 @@ pub enum ResetCause {
     #[error("a node is unavailable or being rebuilt, or a membership change or upgrade is unfinished")]
     Unavailable,
     /// Only for backups: the conditions of the cursor no longer hold.
-    #[error("a node has restarted, or the members, the keyspace or the datacenters to read have changed")]
+    #[error(
+        "the previous backup could not read a node's log, a node has restarted or rebuilt data since, or the \
+         members, the keyspace or the datacenters to read have changed"
+    )]
     OtherLogs,
 }
