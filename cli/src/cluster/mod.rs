@@ -199,7 +199,7 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
         let down = statuses.iter().filter(|(node, own)| own.is_err() && node.link() == Link::Down);
         let down = Vec::from_iter(down.map(|(node, _)| node.name.as_str()));
         let mut text = status_text(&first, &statuses, metrics) + &disks::text(&statuses);
-        text += &rebuilds::text(&statuses);
+        text += &rebuilds::text(&statuses, &down);
         text.extend(first.chain.as_ref().and_then(|chain| metadata::lost_majority(chain, &down)));
         text + &lines.collect::<String>()
     };

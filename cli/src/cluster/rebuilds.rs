@@ -3,18 +3,18 @@
 use super::{MemberStatus, age};
 use merganser_client::proto::Metric;
 
-/// Returns a line for each node that is being rebuilt, or nothing if none is.
-pub(super) fn text(statuses: &[MemberStatus]) -> String {
+/// Returns a line for each node that is being rebuilt, or nothing if none is. `down` names the members that are down.
+pub(super) fn text(statuses: &[MemberStatus], down: &[&str]) -> String {
     let mut text = String::new();
     for (node, own) in statuses {
-        if let Some(progress) = own.as_ref().ok().and_then(|own| describe(&own.metrics)) {
+        if let Some(progress) = own.as_ref().ok().and_then(|own| describe(&own.metrics, down)) {
             text += &format!("\nREBUILDING: {} {progress}", node.name);
         }
     }
     if text.is_empty() { text } else { format!("\n{text}") }
 }
 
-fn describe(metrics: &[Metric]) -> Option<String> {
+fn describe(metrics: &[Metric], down: &[&str]) -> Option<String> {
     let value = |name: &str| metrics.iter().find(|it| it.name == name).map(|it| it.value as u64);
     if value("rebuilding")? == 0 {
         return None;
@@ -26,8 +26,14 @@ fn describe(metrics: &[Metric]) -> Option<String> {
     let mut text = format!("has copied {copied} % of its ranges and serves {serving} %");
     if let Some(left_ms) = value("rebuild_left_ms").filter(|ms| *ms > 0) {
         text += &format!("; about {} left", age(left_ms));
+    } else if copied == 100 && serving < 100 {
+        text += "; the rest must still be compared with all their other replicas";
     } else if copied == 100 {
-        text += "; it needs all their other replicas to finish";
+        // The percentages come from a sample, which leaves out empty keyspaces.
+        text += "; its last comparisons are unfinished";
+    }
+    if !down.is_empty() {
+        text += &format!("; it may have to wait for members that are down: {}", down.join(", "));
     }
     Some(text)
 }
@@ -37,12 +43,16 @@ mod tests {
     use super::*;
 
     fn of(values: &[f64]) -> Option<String> {
+        with_down(values, &[])
+    }
+
+    fn with_down(values: &[f64], down: &[&str]) -> Option<String> {
         let names = ["rebuilding", "rebuild_copied_percent", "rebuild_serving_percent", "rebuild_left_ms"];
         let mut metrics = Vec::new();
         for (name, &value) in names.into_iter().zip(values) {
             metrics.push(Metric { name: name.to_owned(), help: String::new(), value });
         }
-        describe(&metrics)
+        describe(&metrics, down)
     }
 
     #[test]
@@ -53,6 +63,13 @@ mod tests {
             of(&[1.0, 64.0, 16.0, 180_000.0]).unwrap(),
             "has copied 64 % of its ranges and serves 16 %; about 3 min left"
         );
-        assert!(of(&[1.0, 100.0, 60.0, 0.0]).unwrap().ends_with("other replicas to finish"));
+        assert!(of(&[1.0, 100.0, 60.0, 0.0]).unwrap().ends_with("all their other replicas"));
+        assert!(of(&[1.0, 100.0, 100.0, 0.0]).unwrap().ends_with("comparisons are unfinished"));
+    }
+
+    #[test]
+    fn names_members_that_are_down() {
+        assert_eq!(with_down(&[0.0; 4], &["b"]), None);
+        assert!(with_down(&[1.0, 100.0, 60.0, 0.0], &["b", "c"]).unwrap().ends_with("are down: b, c"));
     }
 }

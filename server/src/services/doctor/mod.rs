@@ -92,6 +92,7 @@ pub(crate) fn examine_running(config: &Config, snapshot: &Snapshot, directory: &
     let mut findings = of_machine(config);
     findings.extend(certificates(directory.tls.as_deref()));
     findings.push(disk(snapshot));
+    findings.extend(rebuild(snapshot, directory));
     findings.push(cache::examine(
         config.storage.cache_mb,
         value_of(snapshot, "storage_resident_bytes") as u64,
@@ -339,6 +340,24 @@ fn disk(snapshot: &Snapshot) -> Finding {
         return finding("disk", Verdict::Warning, what, advice);
     }
     sound("disk", "no damage has been found in tables, and the disk keeps up with writes")
+}
+
+/// Warns of a rebuild that unreachable members may hold up. It does not wait for forgotten ones.
+fn rebuild(snapshot: &Snapshot, directory: &Directory) -> Option<Finding> {
+    let mut down = Vec::new();
+    for member in &snapshot.members {
+        let is_up = member.linked && member.state != MemberState::Down;
+        if member.node != directory.this && !member.forgotten && !is_up {
+            down.push(member.name.as_str());
+        }
+    }
+    if value_of(snapshot, "rebuilding") == 0.0 || down.is_empty() {
+        return None;
+    }
+    let what =
+        format!("the rebuild of this disk may have to wait for members that are down: {}", down.join(", "));
+    let advice = "start or reconnect them; `merganser cluster status` shows the progress";
+    Some(finding("disk", Verdict::Warning, what, advice))
 }
 
 fn clock(snapshot: &Snapshot, directory: &Directory) -> Finding {
