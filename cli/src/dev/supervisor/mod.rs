@@ -392,19 +392,20 @@ impl Supervisor {
     }
 
     /// Waits until the nodes in `names` respond. If all nodes are running and there is no network partition,
-    /// also waits until they are connected to all peers.
+    /// also waits until they are connected to all other supervised nodes. The cluster may have further members.
     async fn until_ready(&mut self, names: &[String]) -> anyhow::Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         let all = self.partition.is_none()
             && self.nodes.iter().all(|(_, process)| process.state() == ProcessState::Running);
-        let others = self.nodes.len() - 1;
         for name in names {
+            let mut others = self.names();
+            others.retain(|other| other != name);
             let spec = self.nodes[self.index(name)?].0.clone();
             let client = self.client();
             let ready = async {
                 loop {
                     match peer_links(client.clone(), &spec).await {
-                        Ok(sees) if !all || sees.up.len() == others => return,
+                        Ok(sees) if !all || others.iter().all(|other| sees.up.contains(other)) => return,
                         _ => tokio::time::sleep(POLL).await,
                     }
                 }
