@@ -83,7 +83,7 @@ counters! {
         malformed frames.",
     peer_frames_sent: "Frames sent to peers.",
     peer_messages_sent: "Messages sent to peers.",
-    peer_bytes_sent: "Total size of the messages sent to peers, in bytes.",
+    peer_bytes_sent: "Total size of the messages sent to peers, in bytes, without the chunks of rebalancing.",
     peer_messages_received: "Messages received from peers.",
     peer_messages_dropped: "Messages to peers dropped because the connection was down or its queue was full. The data is \
         repaired later.",
@@ -226,7 +226,11 @@ pub(crate) fn of_storage(m: &merganser_storage::Metrics, pressure: f32) -> Vec<M
             m.full as f64,
         ),
         metric("storage_writes", "Writes committed by storage.", m.writes as f64),
-        metric("storage_ingested_bytes", "Bytes submitted to storage.", m.ingested_bytes as f64),
+        metric(
+            "storage_ingested_bytes",
+            "Bytes submitted to storage, without the chunks of rebalancing.",
+            m.ingested_bytes as f64,
+        ),
         metric("storage_log_bytes", "Bytes written to the write-ahead log.", m.log_bytes as f64),
         metric("storage_log_syncs", "Syncs of the write-ahead log.", m.log_syncs as f64),
         metric(
