@@ -23,9 +23,6 @@ use crate::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
 use crate::runtime::step::StepContext;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A larger round without a backlog leaves its ticks to gossip, because a pause follows it anyway. Each member then
-/// stores the ticks of many rounds at once.
-const HURRIED_MEMBERS_MAX: usize = 16;
 /// The maximum number of times that the backoff doubles after rounds that collect nothing.
 const FRUITLESS_MAX: u32 = 5;
 /// So few refused keys do not slow their keyspace down, even if they are all of a batch.
@@ -238,9 +235,7 @@ impl TombstoneGc {
             let keys = round.batch.part_of(to).map(|subject| subject.key.clone()).collect();
             let (keyspace, peers) = (round.batch.keyspace, round.batch.scopes_with(to));
             let ticks = round.ticks.iter().copied().filter(|(node, _)| peers.contains(node)).collect();
-            if round.has_backlog || round.members.len() <= HURRIED_MEMBERS_MAX {
-                self.actions.push(Action::SendEntries(to, Vec::from_iter(peers)));
-            }
+            self.actions.push(Action::SendEntries(to, Vec::from_iter(peers)));
             self.actions
                 .push(Action::Send(to, TombstoneGcMessage::Hold { round: round.id, keyspace, keys, ticks }));
         }
