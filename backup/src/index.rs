@@ -15,7 +15,7 @@ const INLINE_BLOCKS_MAX: usize = 256;
 pub(crate) const FORMAT_1_BLOCKS_MAX: usize = 3_000_000;
 /// The mean size of a segment beyond which a keyspace is cut anew, so that an index stays far below its limit.
 const SEGMENT_BYTES_MAX: u64 = 2 << 40;
-/// The most that a segment has after that. A new cut uploads everything, so it leaves much room.
+/// The largest mean size of the new segments. It is far below the limit, because dividing them uploads everything.
 const NEW_SEGMENT_BYTES_MAX: u64 = SEGMENT_BYTES_MAX / 8;
 
 /// How a backup stores a keyspace.

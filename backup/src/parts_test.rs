@@ -1,29 +1,14 @@
 //! Tests backups and restores in parts.
 
-use super::{Fake, now};
+use super::{Fake, now, restore};
 use crate::index::segments_for;
 use crate::manifest::objects;
-use crate::{
-    CreateOptions, Created, Error, Job, Manifest, Outcome, Part, Replicas, Restore, Restored, uploader,
-};
+use crate::{CreateOptions, Created, Error, Job, Manifest, Outcome, Part, Restored, uploader};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 fn job(name: &str, index: u32, count: u32) -> Job<'_> {
     Job { name, part: Part { index, count } }
-}
-
-fn restore(manifest: &Manifest) -> Restore<'_> {
-    let saved = &manifest.keyspaces[0];
-    Restore {
-        manifest,
-        saved,
-        name: "restored",
-        n: 3,
-        copies: None,
-        extend_ttl_ms: 0,
-        replicas: Replicas::All,
-    }
 }
 
 impl Fake {

@@ -97,17 +97,20 @@ impl Fake {
     }
 
     fn restore_with(&self, manifest: &Manifest, salvage: Salvage) -> Result<Option<Restored>, Error> {
-        let saved = &manifest.keyspaces[0];
-        let restore = Restore {
-            manifest,
-            saved,
-            name: "restored",
-            n: 3,
-            copies: None,
-            extend_ttl_ms: 0,
-            replicas: Replicas::All,
-        };
-        now(self.repository().restore(self, &restore, salvage))
+        now(self.repository().restore(self, &restore(manifest), salvage))
+    }
+}
+
+fn restore(manifest: &Manifest) -> Restore<'_> {
+    let saved = &manifest.keyspaces[0];
+    Restore {
+        manifest,
+        saved,
+        name: "restored",
+        n: 3,
+        copies: None,
+        extend_ttl_ms: 0,
+        replicas: Replicas::All,
     }
 }
 
