@@ -120,7 +120,7 @@ impl<S: Store, C: Cluster> Increment<'_, S, C> {
                 .progress
                 .full_listings
                 .borrow_mut()
-                .insert(self.keyspace.name.clone(), changed.reason.clone());
+                .insert(self.keyspace.name.clone(), (self.keyspace.clone(), changed.reason.clone()));
         }
         changed
     }

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, failed};
 use crate::interfaces::{Codec, Store};
-use crate::manifest::{Directory, Manifest, Object};
+use crate::manifest::{Directory, Keyspace, Manifest, Object};
 use crate::mutant::{Mutant, mutant};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -67,8 +67,8 @@ pub struct Progress {
     pub uploaded_bytes: Cell<u64>,
     /// The keys that the cluster has named to a backup, in listings or from its change logs.
     pub listed_keys: Cell<u64>,
-    /// The keyspaces of which an increment had to list all keys, each with the reason.
-    pub full_listings: RefCell<BTreeMap<String, String>>,
+    /// The keyspaces of which an increment had to list all keys, by name, each with the reason.
+    pub full_listings: RefCell<BTreeMap<String, (Keyspace, String)>>,
 }
 
 impl Progress {

@@ -1,6 +1,6 @@
 //! `backup create`: backs up a running cluster, and says what the backup lacks.
 
-use super::nodes::Nodes;
+use super::nodes::{Nodes, settings};
 use super::parts::{JobArgs, NODES_DOWN_HINT, job_json};
 use super::report::{self, backup_json, contents, counted, with_progress};
 use super::store::LocationArgs;
@@ -12,7 +12,6 @@ use anyhow::Result;
 use clap::Args;
 use merganser_backup::{CreateOptions, Created, Error, Job, Outcome, Progress};
 use merganser_client::proto::RecordBackupRequest;
-use merganser_core::model::request::ResetCause;
 use serde_json::{Value, json};
 
 /// Every release that speaks this protocol reads backups of format 2.
@@ -168,10 +167,10 @@ fn show_part(job: Job<'_>, awaited: &[u32], progress: &Progress, output: Output)
 
 /// Says how many keys this process listed, and where the change logs could not be used.
 fn add_listings(progress: &Progress, json: &mut Value, output: Output) {
-    let (mut listings, no_feed) = (Vec::new(), ResetCause::NoFeed.to_string());
-    for (name, reason) in progress.full_listings.take() {
+    let mut listings = Vec::new();
+    for (name, (keyspace, reason)) in progress.full_listings.take() {
         // Most keyspaces have no feed, and a scheduled backup should not remark on each of them.
-        if reason != no_feed {
+        if settings(&keyspace).is_ok_and(|it| it.change_feed_ms.unwrap_or(0) > 0) {
             output.note(format_args!("note: all keys of {name} were listed, because {reason}"));
         }
         listings.push(json!({ "keyspace": name, "reason": reason }));

@@ -31,12 +31,13 @@ async fn an_increment_lists_only_changed_keys() {
     assert!(values(&copy, [2_u8]).await.is_empty());
 
     site.run("keyspace create plain").await;
-    site.run("backup create saved --keyspace plain").await;
+    site.run("backup create saved --keyspace logged,plain").await;
     let mut command = tokio::process::Command::new(super::executable());
-    command.args(["backup", "create", "saved", "--keyspace", "plain"]).current_dir(&site.dir);
+    command
+        .args(["backup", "create", "saved", "--keyspace", "logged,plain", "--verify"])
+        .current_dir(&site.dir);
     let output = command.env_clear().envs(site.environment.clone()).output().await.unwrap();
-    assert!(
-        output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("were listed"),
-        "{output:?}"
-    );
+    let notes = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{output:?}");
+    assert!(notes.contains("logged were listed") && !notes.contains("plain were listed"), "{notes}");
 }
