@@ -3,8 +3,8 @@
 //!
 //! `Node` builds a [`Placement`] and lends it to a component for one step.
 
-use crate::base::id::NodeId;
-use crate::base::ring::{ReplicaMap, Ring, RingToken};
+use crate::base::id::{KeyspaceId, NodeId};
+use crate::base::ring::{ReplicaMap, Ring, RingToken, Slot};
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::rebuilt::RebuiltRanges;
@@ -59,6 +59,24 @@ pub(crate) struct Members {
     pub(crate) running_ms: u64,
 }
 
+/// Returns whether a disk that is being rebuilt needs nothing more for the slots from `first` to `last` or, if
+/// `is_local`, nothing more from its own datacenter.
+pub(crate) fn are_rebuilt(
+    ranges: Option<&RebuiltRanges>,
+    metadata_service: &MetadataService,
+    keyspace: KeyspaceId,
+    (first, last): (Slot, Slot),
+    is_local: bool,
+) -> bool {
+    let (Some(ranges), Some(entry)) = (ranges, metadata_service.by_id(keyspace)) else { return false };
+    if first > last {
+        return false;
+    }
+    let map = metadata_service.replica_map(&entry);
+    ranges.cover(keyspace, map, first, last)
+        || (is_local && ranges.cover_locally(keyspace, map, metadata_service.ring(), first, last))
+}
+
 impl<'a> Placement<'a> {
     /// Returns the replicas of a keyspace.
     pub(crate) fn replica_map(&self, entry: &KeyspaceEntry) -> &'a ReplicaMap {
@@ -91,10 +109,9 @@ impl<'a> Placement<'a> {
         if !self.members.is_rebuilding {
             return true;
         }
-        let entry = self.metadata_service.by_id(storage_key::keyspace_of(from));
-        let (Some(ranges), Some(entry)) = (&self.members.rebuilt_ranges, entry) else { return false };
-        let (first, last) = (storage_key::slot_at(from), storage_key::last_slot_before(to));
-        first <= last && ranges.cover(entry.id, self.replica_map(&entry), first, last)
+        let slots = (storage_key::slot_at(from), storage_key::last_slot_before(to));
+        let ranges = self.members.rebuilt_ranges.as_deref();
+        are_rebuilt(ranges, self.metadata_service, storage_key::keyspace_of(from), slots, false)
     }
 
     /// Returns the ring token of the key at a storage key, and the replicas of its keyspace.

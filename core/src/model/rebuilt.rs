@@ -49,18 +49,21 @@ impl RebuiltRanges {
                 .all(|it| self.proven_peers(keyspace, &it, |_| true).is_some())
     }
 
-    /// Returns whether a slot has every write that had a quorum in this node's datacenter, which is one of several.
+    /// Returns whether the slots have every write that had a quorum in this node's datacenter, which is one of several.
     /// That needs another replica there.
     pub(crate) fn cover_locally(
         &self,
         keyspace: KeyspaceId,
         map: &ReplicaMap,
         ring: &Ring,
-        slot: Slot,
+        first: Slot,
+        last: Slot,
     ) -> bool {
         let is_local = |peer: NodeId| !ring.are_remote(self.own, peer);
         ring.datacenters().len() > 1
-            && map.overlaps_between(slot, slot).all(|it| self.proven_peers(keyspace, &it, is_local) > Some(0))
+            && map
+                .overlaps_between(first, last)
+                .all(|it| self.proven_peers(keyspace, &it, is_local) > Some(0))
     }
 
     /// Counts the other replicas of some slots that `is_needed` accepts. Returns `None` if the proof with one of them

@@ -5,6 +5,7 @@ use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, Primaries, ReplicaMap, Ring, Slot};
 use crate::cluster::membership::{MemberState, Membership};
 use crate::cluster::metadata::MetadataService;
+use crate::cluster::placement::are_rebuilt;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::config::Config;
 use crate::model::plugin::World;
@@ -157,14 +158,9 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether a slot needs no rebuild or, if `is_local`, no more from this datacenter.
     pub(crate) fn is_rebuilt(&self, (keyspace, slot): (KeyspaceId, Slot), is_local: bool) -> bool {
-        if !self.membership.is_rebuilding() {
-            return true;
-        }
-        let entry = self.metadata_service.by_id(keyspace);
-        let (Some(ranges), Some(entry)) = (&self.membership.rebuilt_ranges, entry) else { return false };
-        let map = self.metadata_service.replica_map(&entry);
-        ranges.cover(keyspace, map, slot, slot)
-            || (is_local && ranges.cover_locally(keyspace, map, self.ring, slot))
+        let ranges = self.membership.rebuilt_ranges.as_deref();
+        !self.membership.is_rebuilding()
+            || are_rebuilt(ranges, self.metadata_service, keyspace, (slot, slot), is_local)
     }
 
     /// Returns whether a keyspace is set to merge at write, and has a plugin that can.
