@@ -121,6 +121,9 @@ impl Node {
 
     /// Returns how far the rebuild of this node's disk is.
     pub(super) fn rebuild_progress(&self) -> RebuildProgress {
+        if !self.membership.is_rebuilding() {
+            return RebuildProgress::default();
+        }
         self.anti_entropy.rebuild_progress(&self.placement_now())
     }
 

@@ -24,11 +24,8 @@ pub(crate) struct RebuildProgress {
 }
 
 impl AntiEntropy {
-    /// Returns how far the rebuild of this disk is.
+    /// Returns how far the rebuild of this disk is. One must be in progress.
     pub(crate) fn rebuild_progress(&self, place: &Placement) -> RebuildProgress {
-        if !place.members.is_rebuilding {
-            return RebuildProgress::default();
-        }
         let mut entries: Vec<_> = place.metadata_service.all().collect();
         // Empty keyspaces are done at once, and would hide the progress of the others.
         if !entries.iter().all(|entry| self.is_proven_empty(place, entry.id)) {
