@@ -73,23 +73,26 @@ impl<S: Store> Repository<S> {
         if is_finished {
             return Ok(Outcome::FinishedEarlier);
         }
+        let mut awaited = self.awaited(&imports).await?;
         // Every part checks this before it imports, so a keyspace that was created again stays empty.
-        let (reported, total) = self.imported(&imports, began_ms).await?;
+        let (reported, total) = self.imported(&imports, &awaited, began_ms).await?;
         if total.keys > 0
             && is_empty(cluster, restore).await?
             && !reported.equals(&Tally::new(began_ms), cluster.now_ms())
         {
             return Err(Error::ImportsGone(restore.name.into()));
         }
-        if self.awaited(&imports).await?.contains(&job.part.index) {
+        if awaited.contains(&job.part.index) {
             let segments = &restore.saved.segments[job.part.of(restore.saved.segments.len())];
             // Finding out where an earlier attempt stopped would take a listing of all parts' keys.
             let reached = vec![None; segments.len()];
             let report =
                 self.import_segments(cluster, restore, segments, &reached, began_ms, salvage).await?;
             self.put(&imports.path(job.part.index), encode(&report)).await?;
+            // Other parts may have reported meanwhile, and the last one must see that.
+            awaited = self.awaited(&imports).await?;
         }
-        self.awaited(&imports).await.map(Outcome::Awaits)
+        Ok(Outcome::Awaits(awaited))
     }
 
     /// Lists one part of the new keyspace. If all parts have done so and it equals the backup, opens it.
@@ -103,11 +106,11 @@ impl<S: Store> Repository<S> {
     ) -> Result<Outcome<Restored>, Error> {
         let Rounds { began_ms, is_finished, imports, listings } =
             self.join(cluster, restore, job, salvage).await?;
+        let (name, awaited) = (restore.name, self.awaited(&imports).await?);
         if is_finished {
-            let (_, total) = self.imported(&imports, began_ms).await?;
+            let (_, total) = self.imported(&imports, &awaited, began_ms).await?;
             return Ok(if total.has_losses { Outcome::Finished(total) } else { Outcome::FinishedEarlier });
         }
-        let (name, awaited) = (restore.name, self.awaited(&imports).await?);
         if !awaited.is_empty() {
             return Err(Error::NotImported(awaited));
         }
@@ -121,7 +124,7 @@ impl<S: Store> Repository<S> {
             return Ok(Outcome::Awaits(awaited));
         }
 
-        let (expected, total) = self.imported(&imports, began_ms).await?;
+        let (expected, total) = self.imported(&imports, &[], began_ms).await?;
         let mut found = Tally::new(began_ms);
         // If the keyspace was dropped after the listings, they are void. It is then empty, as no part imports twice.
         if !is_empty(cluster, restore).await? {
@@ -141,10 +144,14 @@ impl<S: Store> Repository<S> {
         Ok(Outcome::Finished(total))
     }
 
-    /// Sums the imports that have been reported.
-    async fn imported(&self, imports: &Reports, began_ms: u64) -> Result<(Tally, Restored), Error> {
+    /// Sums the imports of all parts that are not `awaited`.
+    async fn imported(
+        &self,
+        imports: &Reports,
+        awaited: &[u32],
+        began_ms: u64,
+    ) -> Result<(Tally, Restored), Error> {
         let (mut sum, mut total) = (Tally::new(began_ms), Restored::default());
-        let awaited = self.awaited(imports).await?;
         for index in (0..imports.count).filter(|index| !awaited.contains(index)) {
             let (tally, restored): (Tally, Restored) = self.read_record(&imports.path(index)).await?;
             sum.merge(&tally);
