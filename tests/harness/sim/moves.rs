@@ -11,7 +11,7 @@ use super::world::{Due, World};
 use crate::exemptions::Exemption;
 use crate::history::{Key, KeyIndex};
 use crate::properties::{Check, c32_moves, c33_unnoticed};
-use merganser_core::base::id::{ClientTicket, Dot, NodeId};
+use merganser_core::base::id::{ClientTicket, DiskId, Dot, NodeId};
 use merganser_core::base::ring::{PlanVersion, ReplicaMap, ReplicationFactor, Ring, token};
 use merganser_core::model::catalog::CatalogDigest;
 use merganser_core::model::layout::{Admission, ChangeId, Edit, Layout, Metadata, Phase};
@@ -47,8 +47,8 @@ pub(super) struct Moves {
     replicas_before: Vec<ReplicaMap>,
     /// The copies of each keyspace, except for conflict logs.
     pub(super) factors: BTreeMap<String, ReplicationFactor>,
-    /// The former members whose disks were lost when they left. The layout lists only the lost disks of members.
-    pub(super) left_while_lost: BTreeSet<NodeId>,
+    /// The disks of former members that were lost when they left. The layout lists only the lost disks of members.
+    pub(super) left_while_lost: BTreeMap<NodeId, DiskId>,
     /// When the last change ended.
     ended_us: u64,
     generation: u64,
@@ -78,7 +78,7 @@ impl Moves {
             replicas_before: replicas.clone(),
             replicas,
             factors: BTreeMap::new(),
-            left_while_lost: BTreeSet::new(),
+            left_while_lost: BTreeMap::new(),
             ended_us: 0,
             linked_us: 0,
             placed_before: layout.placed,
@@ -344,8 +344,8 @@ impl World {
         }
         let primaries_before: Vec<_> = (0..replicas.len()).map(|key| self.primaries(key)).collect();
         let before = std::mem::replace(&mut self.moves.layout, layout.clone());
-        self.moves.left_while_lost.extend(before.lost.keys());
-        self.moves.left_while_lost.retain(|node| !layout.has(*node));
+        self.moves.left_while_lost.extend(&before.lost);
+        self.moves.left_while_lost.retain(|node, _| !layout.has(*node));
         self.moves.ring = ring;
         (self.moves.generation, self.moves.version) = (metadata.head.generation, metadata.head.version);
         for ((key, replicas), holders) in self.history.keys.iter().zip(&replicas).zip(&mut self.moves.holders)
@@ -427,7 +427,10 @@ impl World {
     /// Handles a node that reports that it has left: kills its process and wipes its disk.
     pub(super) fn machine_leaves(&mut self, node: usize) -> Check {
         let machine = &self.machines[node];
-        let was_lost = self.is_declared_lost(machine);
+        // The change may have ended while the node was away, so that the layout no longer lists its disk.
+        let boot_info = machine.process.as_ref().and_then(|process| process.node.boot_info_of(machine.id));
+        let was_lost = self.is_declared_lost(machine)
+            || boot_info.is_some_and(|it| self.moves.left_while_lost.get(&machine.id) == Some(&it.disk));
         // The keys of a keyspace that is gone for good are not handed over.
         let mut keys = machine.keys_on_disk();
         keys.retain(|key| !machine.must_purge(key));

@@ -243,7 +243,7 @@ impl World {
         let machine = &self.machines[node];
         if machine.was_declared_lost
             || self.moves.layout.lost.contains_key(&machine.id)
-            || self.moves.left_while_lost.contains(&machine.id)
+            || self.moves.left_while_lost.contains_key(&machine.id)
         {
             return Ok(());
         }
