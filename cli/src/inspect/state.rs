@@ -57,6 +57,9 @@ pub(super) fn name(stored: &[u8]) -> String {
     if let Some(node) = storage_key::member_of(&stored) {
         return format!("(member {:016x})", node.0);
     }
+    if let Some(node) = storage_key::member_of_tick(&stored) {
+        return format!("(tick of member {:016x})", node.0);
+    }
     let hash = stored.len().checked_sub(32).and_then(|at| <[u8; 32]>::try_from(&stored[at..]).ok());
     match hash.map(PluginHash) {
         Some(hash) if stored == storage_key::module(hash) => format!("(module {hash})"),
@@ -271,6 +274,8 @@ mod tests {
         assert_eq!(name(&storage_key::metadata()), "(document)");
         let member = name(&storage_key::member(merganser_core::base::id::NodeId(7)));
         assert_eq!(member, "(member 0000000000000007)");
+        let tick = name(&storage_key::member_tick(merganser_core::base::id::NodeId(7)));
+        assert_eq!(tick, "(tick of member 0000000000000007)");
         let module = name(&storage_key::module(PluginHash([7; 32])));
         assert_eq!(module, format!("(module {})", "07".repeat(32)));
         assert_eq!(name(b"xy"), "(7879)");

@@ -4,7 +4,7 @@
 //!   objects   keyspace u32 │ token u64 │ key      big-endian, so ring token ranges and partitions are contiguous
 //!   system    0 u32 │ tag u8 │ …
 //!     1 identity   2 metadata, 2 1 journal, 2 2 inherited   3 module: hash
-//!     4 all members, or 4 │ node u64 for one member and 4 0 for the timestamp bound
+//!     4 all members, or 4 │ node u64 for one member, 4 │ node u64 │ 1 for its tick and 4 0 for the timestamp bound
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
 //!     7 evidence: an object's storage key         8 barrier: never stored
 //!     9 change log: keyspace u32 │ position       10 the state of a change log: keyspace u32
@@ -250,6 +250,19 @@ pub fn member_of(storage_key: &[u8]) -> Option<NodeId> {
     Some(NodeId(u64::from_be_bytes(node.try_into().ok()?)))
 }
 
+/// Returns the storage key of a member's latest tick, which is used once the cluster is finalized for protocol 9.
+pub fn member_tick(node: NodeId) -> Bytes {
+    let mut bytes = system_prefix(MEMBERS, 9);
+    bytes.put_u64(node.0);
+    bytes.put_u8(TICK_SUFFIX);
+    bytes.freeze()
+}
+
+/// Returns the member whose tick is at this storage key, if it is one.
+pub fn member_of_tick(storage_key: &[u8]) -> Option<NodeId> {
+    member_of(storage_key.strip_suffix(&[TICK_SUFFIX])?)
+}
+
 /// Returns the storage key of the timestamp bound, which is used once each member has its own record.
 pub fn stamp_bound() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, MEMBERS, 0])
@@ -416,6 +429,8 @@ const EVIDENCE: u8 = 7;
 const LOG_ENTRY: u8 = 9;
 const LOG_STATE: u8 = 10;
 const PASS: u8 = 17;
+/// Follows the storage key of a member's record in that of its tick.
+const TICK_SUFFIX: u8 = 1;
 
 /// Returns the prefix of a system record's storage key.
 fn system_prefix(tag: u8, more_bytes: usize) -> BytesMut {

@@ -29,6 +29,7 @@ mod questions;
 mod records;
 mod rivals;
 mod stamps;
+mod tick_record;
 mod view;
 mod witness;
 

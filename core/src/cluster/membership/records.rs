@@ -5,13 +5,16 @@
 //!   releases read that.
 //! - Afterwards, each member and the bound have their own record. The first such batch removes the single
 //!   record.
+//! - From protocol 9 on, each member also has a [`TickRecord`], and a new tick rewrites only that.
 //!
 //! Changes are found by comparison. A changed record is included in every batch until one that contains it
 //! succeeds. Storage preserves the order of writes, so everything known so far is durable once any batch is
 //! synced.
 
+use super::tick_record::TickRecord;
 use super::{Membership, Peer, Task};
 use crate::base::id::{NodeId, Ticket};
+use crate::base::wire::Malformed;
 use crate::model::boot_info::{MEMBERS_MAX, MemberRecord, StoredMember};
 use crate::model::storage_key;
 use crate::protocol::event::{Durability, Effect, Record, ScanPage, StorageFailure, WriteOp};
@@ -20,10 +23,10 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// Records per page of the scan at startup.
-const PAGE_RECORDS: usize = if cfg!(test) { 4 } else { 1024 };
+const PAGE_RECORDS: usize = if cfg!(test) { 8 } else { 1024 };
 const PAGE_BYTES: usize = 1 << 20;
 /// Maximum number of records that are read at startup, which is more than a node ever writes.
-const RECORDS_MAX: usize = 2 * MEMBERS_MAX;
+const RECORDS_MAX: usize = 4 * MEMBERS_MAX;
 
 /// The intended contents of the member records, and how much of that is written.
 #[derive(Default)]
@@ -31,6 +34,10 @@ pub(super) struct Records {
     /// Whether each member has its own record, because no node can be rolled back to a release that needs the
     /// single record.
     pub(super) is_per_member: bool,
+    /// Whether ticks have their own records, which releases before protocol 9 cannot read.
+    pub(super) has_tick_records: bool,
+    /// The intended contents of each member's own record, to which its tick record applies.
+    bases: BTreeMap<NodeId, StoredMember>,
     by_key: BTreeMap<Bytes, IntendedRecord>,
     /// The number of the last batch.
     batches: u64,
@@ -53,7 +60,38 @@ pub(super) struct ScanProgress {
     keys: Vec<Bytes>,
 }
 
+impl ScanProgress {
+    fn add(&mut self, key: &[u8], body: Bytes) -> Result<(), Malformed> {
+        if let Some(node) = storage_key::member_of_tick(key) {
+            let tick = TickRecord::decode(body)?;
+            // A member's record sorts before its tick record.
+            if let Some(member) = self.remembered.members.get_mut(&node) {
+                tick.apply(&mut member.entry);
+            }
+        } else {
+            // The single record of all members comes first. Writing per-member records removes it, so if
+            // it exists, it is the newer one.
+            self.remembered.fill_from(MemberRecord::decode(body)?);
+        }
+        Ok(())
+    }
+}
+
 impl Records {
+    /// Returns what a member's own record should hold: the same as before, if a tick record can supply the rest.
+    fn base_for(&self, latest: &StoredMember) -> StoredMember {
+        if self.has_tick_records
+            && let Some(base) = self.bases.get(&latest.entry.node)
+        {
+            let mut recalled = base.clone();
+            TickRecord::new(&base.entry, &latest.entry).apply(&mut recalled.entry);
+            if recalled == *latest {
+                return base.clone();
+            }
+        }
+        latest.clone()
+    }
+
     fn set(&mut self, key: Bytes, body: Option<Bytes>) {
         if self.by_key.get(&key).is_none_or(|wanted| wanted.body != body) {
             self.by_key.insert(key, IntendedRecord { body, since: self.batches + 1 });
@@ -110,11 +148,8 @@ impl Membership {
             ctx.corrupt_record(from.max(storage_key::members()), "records of members cannot be read".into());
         }
         for (key, record) in page.entries {
-            match MemberRecord::decode(record.body) {
-                // The single record of all members comes first. Writing per-member records removes it, so if
-                // it exists, it is the newer one.
-                Ok(remembered) => found.remembered.fill_from(remembered),
-                Err(malformed) => ctx.corrupt_record(key.clone(), malformed.to_string()),
+            if let Err(malformed) = found.add(&key, record.body) {
+                ctx.corrupt_record(key.clone(), malformed.to_string());
             }
             found.keys.push(key);
         }
@@ -135,7 +170,7 @@ impl Membership {
         boots: Vec<(NodeId, u64)>,
         durability: Durability,
     ) {
-        self.records.replace_all(self.bodies());
+        self.update_records();
         let mut ops = self.records.ops_after(self.records.last_written);
         if ops.is_empty() {
             // Earlier batches may wait for a sync.
@@ -163,7 +198,7 @@ impl Membership {
 
     /// Returns the batch that rewrites all records, for when the disk has lost some.
     pub(crate) fn all_records(&mut self) -> Vec<WriteOp> {
-        self.records.replace_all(self.bodies());
+        self.update_records();
         self.records.ops_after(0)
     }
 
@@ -182,14 +217,24 @@ impl Membership {
         (key, MemberRecord { members, stamped_ms: self.stamp_bound.until_ms }.encode())
     }
 
-    /// Returns the intended records, by storage key.
-    fn bodies(&self) -> BTreeMap<Bytes, Bytes> {
+    /// Sets the intended records to what is known now.
+    fn update_records(&mut self) {
+        let mut bases = BTreeMap::new();
         let mut bodies = BTreeMap::from([self.record_with_stamp_bound()]);
         if self.records.is_per_member {
-            let alone = |member| MemberRecord { members: [member].into(), stamped_ms: 0 }.encode();
-            bodies.extend(self.stored_members().map(|member| (storage_key::member(member.0), alone(member))));
+            for (node, latest) in self.stored_members() {
+                let base = self.records.base_for(&latest);
+                if self.records.has_tick_records {
+                    let tick = TickRecord::new(&base.entry, &latest.entry);
+                    bodies.insert(storage_key::member_tick(node), tick.encode());
+                }
+                let alone = MemberRecord { members: [(node, base)].into(), stamped_ms: 0 };
+                bodies.insert(storage_key::member(node), alone.encode());
+                bases.extend(alone.members);
+            }
         }
-        bodies
+        self.records.bases = bases;
+        self.records.replace_all(bodies);
     }
 
     fn stored_members(&self) -> impl Iterator<Item = (NodeId, StoredMember)> {

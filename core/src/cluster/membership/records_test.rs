@@ -39,7 +39,8 @@ fn keys(cluster: &Cluster) -> BTreeSet<Bytes> {
 }
 
 fn per_member_keys(cluster: &Cluster) -> BTreeSet<Bytes> {
-    (1..NODES).map(|node| storage_key::member(cluster.id(node))).chain([storage_key::stamp_bound()]).collect()
+    let both = |node| [storage_key::member(cluster.id(node)), storage_key::member_tick(cluster.id(node))];
+    (1..NODES).flat_map(both).chain([storage_key::stamp_bound()]).collect()
 }
 
 /// Returns what the first node knows of the others.
@@ -94,11 +95,37 @@ fn a_tick_of_one_member_writes_its_record_alone_and_a_boot_finds_all() {
     assert_eq!(keys(&cluster), per_member_keys(&cluster));
     let writes = watch(&mut cluster);
     tick(&mut cluster, 3);
-    let (writes, key) = (writes.take(), storage_key::member(cluster.id(3)));
+    let (writes, key) = (writes.take(), storage_key::member_tick(cluster.id(3)));
     assert!(matches!(&writes[..], [ops] if is_put_of(ops, &key)), "{writes:?}");
     let known = boot_infos(&cluster);
     assert!(known.iter().all(Option::is_some));
     assert_eq!(recalled(&mut cluster), known);
+}
+
+#[test]
+fn protocol_8_has_no_tick_records() {
+    let mut cluster = Cluster::new(NODES);
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::V8);
+    cluster.keyspace("k", Policy::Siblings);
+    cluster.run_for(2_000);
+    tick(&mut cluster, 3);
+    assert!(keys(&cluster).iter().all(|key| storage_key::member_of_tick(key).is_none()));
+    let known = boot_infos(&cluster);
+    assert_eq!(recalled(&mut cluster), known);
+}
+
+#[test]
+fn a_tick_of_another_boot_is_ignored() {
+    let mut cluster = finalized();
+    let key = storage_key::member_tick(cluster.id(3));
+    let outdated = cluster.disks[0][&key].clone();
+    cluster.boot(3);
+    cluster.run_for(3_000);
+    let record = cluster.disks[0][&storage_key::member(cluster.id(3))].body.clone();
+    let base = MemberRecord::decode(record).unwrap().members[&cluster.id(3)].entry.boot_info.clone();
+    assert_eq!(base.boot_id, cluster.nodes[3].membership.own.boot_info.boot_id);
+    cluster.disks[0].insert(key, outdated);
+    assert_eq!(recalled(&mut cluster)[2], Some(base));
 }
 
 #[test]
@@ -140,7 +167,7 @@ fn a_promise_syncs_and_writes_again_what_storage_has_refused_or_not_yet_taken() 
     cluster.full.insert(0);
     tick(&mut cluster, 3);
     for _ in 0..2 {
-        assert!(is_put_of(&promise(&mut cluster).0, &storage_key::member(cluster.id(3))));
+        assert!(is_put_of(&promise(&mut cluster).0, &storage_key::member_tick(cluster.id(3))));
     }
     cluster.full.clear();
     cluster.run_for(500);
@@ -179,7 +206,8 @@ fn the_record_of_a_node_that_is_no_member_goes() {
     metadata.layout.members.retain(|member| member.ring.id != cluster.id(5));
     cluster.nodes[0]
         .enter_membership(cluster.now, &mut Vec::new(), |membership, ctx| membership.follow(ctx, &metadata));
-    assert_eq!(promise(&mut cluster).0, [WriteOp::Remove { key: gone.clone() }]);
+    let removals = [gone.clone(), storage_key::member_tick(cluster.id(5))].map(|key| WriteOp::Remove { key });
+    assert_eq!(promise(&mut cluster).0, removals);
 
     // One that left while this node was down.
     let (left, record) = (storage_key::member(NodeId(77)), cluster.disks[0][&gone].clone());
