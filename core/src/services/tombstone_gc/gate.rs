@@ -3,15 +3,16 @@
 //! Nothing that a marker covers is accepted or sent, even if it was read or received before the marker was
 //! created. States on this node's own disk are not filtered here: closing a round removes those.
 
-use super::gc_marker::Filtered;
+use super::gc_marker::{Filtered, GcMarker};
 use super::gc_markers::GcMarkers;
 use crate::base::id::{KeyspaceId, OpId};
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, KeyState, Stamp, codec};
 use crate::protocol::event::{Effect, Effects, Record};
-use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate, TombstoneGcMessage};
+use crate::protocol::message::tombstone_gc::{GcCandidate, TombstoneGcMessage};
 use bytes::Bytes;
+use std::borrow::Cow;
 
 impl GcMarkers {
     /// Returns the part of an incoming state that is new here, or `None` if all of it was collected.
@@ -67,10 +68,17 @@ impl GcMarkers {
     pub(crate) fn filter_read(&self, storage_key: &Bytes, gathered: &KeyState) -> Option<KeyState> {
         let mut gc_marker = self.in_force(storage_key)?;
         // The agreed state stays, because its repair tells a replica that it has missed the `Close`.
-        let is_deleted = gc_marker.fate == GcAction::Remove
-            && (gc_marker.closed || gc_marker.is_agreed)
-            && !gc_marker.is_of(gathered)
-            && gc_marker.filter(gathered) == Filtered::Covered;
+        let deletes = |it: &GcMarker| {
+            it.may_be_reaped() && !it.is_of(gathered) && it.filter(gathered) == Filtered::Covered
+        };
+        let mut is_deleted = deletes(&gc_marker);
+        // A new round does not undo what an earlier one removed.
+        if !is_deleted
+            && !gc_marker.closed
+            && let Some(replaced) = self.find_replaced(storage_key, deletes)
+        {
+            (gc_marker, is_deleted) = (Cow::Owned(replaced), true);
+        }
         if is_deleted && !gc_marker.closed {
             // The replicas may have received the `Close` before this node.
             gc_marker.to_mut().closed = true;
