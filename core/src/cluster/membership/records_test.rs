@@ -104,10 +104,11 @@ fn a_tick_of_one_member_writes_its_record_alone_and_a_boot_finds_all() {
 
 #[test]
 fn protocol_8_has_no_tick_records() {
-    let mut cluster = Cluster::new(NODES);
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::V8);
-    cluster.keyspace("k", Policy::Siblings);
-    cluster.run_for(2_000);
+    let mut cluster = finalized();
+    let mut metadata = cluster.nodes[0].metadata().clone();
+    metadata.catalog.cluster_settings.as_mut().unwrap().protocol = Protocol::V8;
+    cluster.nodes[0]
+        .enter_membership(cluster.now, &mut Vec::new(), |membership, ctx| membership.follow(ctx, &metadata));
     tick(&mut cluster, 3);
     assert!(keys(&cluster).iter().all(|key| storage_key::member_of_tick(key).is_none()));
     let known = boot_infos(&cluster);
