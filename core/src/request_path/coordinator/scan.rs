@@ -13,6 +13,7 @@ use super::{Action, Coordinator};
 use crate::base::id::{Millis, OpId};
 use crate::base::key::{self};
 use crate::base::mutant::mutant;
+use crate::base::wire::Reader;
 use crate::cluster::view::{self, View, ViewStep};
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::quorum::Need;
@@ -24,17 +25,14 @@ use crate::model::request::{
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::Context;
-use crate::model::version::{BadToken, KeyState};
+use crate::model::version::{BadToken, KeyState, codec};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::StepContext;
-use crate::services::scan::{Ended, Found, Held, Range, ScanRequest};
+use crate::services::scan::{Copies, Ended, Found, GETS_MAX, Held, Range, ScanRequest};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The maximum number of gets that one page may start.
-const GETS_MAX: usize = 64;
 
 /// A validated scan request.
 pub(super) struct ValidatedScan {
@@ -59,7 +57,7 @@ pub(crate) struct Page {
     /// The part of the scan that remained when this page started.
     range: Range,
     is_bare: bool,
-    has_values: bool,
+    show: Show,
     /// The query whose answers take the place of values, and the size at which they end the page.
     query: Option<(Bytes, usize)>,
     level: Level,
@@ -81,6 +79,30 @@ impl Page {
         let mut rest = self.range.clone();
         rest.advance_to(if rest.backwards { storage_key::after(storage_key) } else { storage_key.clone() });
         self.rest = Some(rest);
+    }
+
+    /// Turns the items, whose gets have returned states, into counts or conflicts. Neither can report the
+    /// failure of one key, so that fails the page.
+    fn summarize_items(&mut self) -> Result<(), Problem> {
+        for piece in std::mem::take(&mut self.pieces) {
+            let Piece::Item(Item { key, got: Some(got) }) = piece else { continue };
+            let mut reply = (*got)?;
+            let Some(state) = reply.siblings.pop().and_then(|sibling| sibling.content) else { continue };
+            let Ok(record) = codec::read_record(&mut Reader::new(state)) else {
+                return Err(Problem::Storage { reason: "a replica sent a malformed state".into() });
+            };
+            let (copies, position) = (Copies::of(record), storage_key::object(self.entry.id, &key));
+            if self.show == Show::Counts {
+                copies.count(self.wall, &mut self.reply.counts);
+            } else if let Some(conflict) = copies.conflict(&position, self.wall) {
+                let at = self.reply.conflicts.partition_point(|other| {
+                    let other = storage_key::object(self.entry.id, &other.key);
+                    if self.range.backwards { other > position } else { other < position }
+                });
+                self.reply.conflicts.insert(at, conflict);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -212,7 +234,7 @@ impl Coordinator {
             partition_start,
             range,
             is_bare: scan.is_bare,
-            has_values: scan.show != Show::Keys,
+            show: scan.show,
             query,
             level,
             wall,
@@ -290,7 +312,9 @@ impl Coordinator {
                     let loggers = cluster_view.primaries(&Target::new(page.entry.clone(), key)).to_vec();
                     Operation::FeedRead { query: query.cloned(), loggers }
                 }
-                _ => read_of_item(query),
+                _ if matches!(page.show, Show::Values { .. }) => read_of_item(query),
+                // This calls no plugin, and is exempt from the key's rate limit.
+                _ => Operation::Get { want: Want::State, at_least: Vec::new() },
             };
             self.read(&page, Origin::Scan { page: op, place: *place }, key.clone(), page.level, read);
         }
@@ -382,10 +406,15 @@ impl Coordinator {
             return;
         }
         let Some(mut page) = self.pages.remove(&op) else { return };
+        if matches!(page.show, Show::Counts | Show::Conflicts)
+            && let Err(problem) = page.summarize_items()
+        {
+            return self.refuse(ctx, cluster_view, page.origin, problem);
+        }
         let mut pieces = std::mem::take(&mut page.pieces);
         pieces.retain(|piece| !matches!(piece, Piece::Item(item) if item.is_gone()));
-        if !page.has_values {
-            // The get of an atomic key was only needed to learn whether it exists.
+        if page.show == Show::Keys {
+            // A get was only needed to learn whether the key exists.
             for piece in &mut pieces {
                 if let Piece::Item(item) = piece {
                     item.got.take_if(|got| got.is_ok());

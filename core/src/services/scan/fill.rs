@@ -3,7 +3,7 @@
 //! This yields the keys or counts, the keys that need repair, and the rest of the range.
 
 use super::join::{Copies, Joined};
-use super::{Ended, Found, Held, Leg, RECORDS_MAX, ScanRequest};
+use super::{Ended, Found, GETS_MAX, Held, Leg, RECORDS_MAX, ScanRequest};
 use crate::base::mutant::{MutantSource, mutant};
 use crate::base::rows::Row;
 use crate::cluster::placement::Placement;
@@ -50,7 +50,7 @@ impl<W> Leg<W> {
         let with_values = self.wanted.show.bytes_max().is_some();
         let answers = std::mem::take(&mut self.answers);
         let wall = self.wanted.wall;
-        let is_doubtful = |copies: &Copies| copies.may_be_collected(answers.len(), wall);
+        let doubtful_join = |copies: &Copies| copies.doubtful_join(answers.len(), wall);
         let (mut joined, mut taken) = (Joined::new(&answers, &looked_at), 0);
         loop {
             taken += self.take_lone_values(&mut joined);
@@ -77,15 +77,22 @@ impl<W> Leg<W> {
                 || (self.wanted.gets_differing && !copies.are_equal(answers.len()))
             {
                 self.take_unsettled(storage_key, &copies);
-            } else if is_doubtful(&copies) && !self.seen_once.contains(&storage_key) {
-                // Between two replies, an outdated value may have been repaired and its dot collected. That
-                // can mislead only one of two successive rounds, so the next one begins at this key.
-                self.seen_once = joined.filter(|(_, it)| is_doubtful(it)).map(|(key, _)| key).collect();
-                self.seen_once.insert(storage_key.clone());
-                let position =
-                    if looked_at.backwards { storage_key::after(&storage_key) } else { storage_key };
-                self.wanted.range.advance_to(position);
-                return taken > 0 && self.must_end(ctx, place);
+            } else if let Some(digest) = doubtful_join(&copies)
+                && self.seen_once.get(&storage_key) != Some(&digest)
+            {
+                // Between two replies, an outdated version may have been repaired and its dot collected. No later
+                // round can find that version, so a join is right if two rounds agree on it.
+                if !self.seen_once.contains_key(&storage_key) {
+                    self.seen_once =
+                        joined.filter_map(|(key, it)| Some((key, doubtful_join(&it)?))).collect();
+                    self.seen_once.insert(storage_key.clone(), digest);
+                    let position =
+                        if looked_at.backwards { storage_key::after(&storage_key) } else { storage_key };
+                    self.wanted.range.advance_to(position);
+                    return taken > 0 && self.must_end(ctx, place);
+                }
+                // A busy key may never have the same join twice. The coordinator of a get has its GC marker.
+                self.take_unsettled(storage_key, &copies);
             } else {
                 self.take_key(ctx, storage_key, copies, answers.len());
             }
@@ -115,6 +122,8 @@ impl<W> Leg<W> {
                 (self.wanted.limit, bytes_max as usize)
             }
             Show::Keys | Show::Digests | Show::Conflicts => (self.wanted.limit, usize::MAX),
+            // The page cannot be shortened later, because its counts would include the keys that are cut off.
+            Show::Counts if self.found.len() >= GETS_MAX => return None,
             Show::Counts | Show::KeptCounts => (usize::MAX, usize::MAX),
         };
         (self.found_keys < keys_max && self.found_bytes < bytes_max)

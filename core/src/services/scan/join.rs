@@ -10,12 +10,12 @@ use crate::base::rows::{Cursor, Row, Rows};
 use crate::model::request::{Counts, KeyExport, LoneValues, OpenConflict};
 use crate::model::storage_key;
 use crate::model::version::codec;
-use crate::model::version::{KeyState, Kind};
+use crate::model::version::{Digest, KeyState, Kind};
 use crate::protocol::event::Record;
 use bytes::Bytes;
 
 /// The replicas' copies of one key.
-pub(super) struct Copies {
+pub(crate) struct Copies {
     /// The first record that came with values or, if none did, one whose body may be missing.
     record: Record,
     /// The heads that differ from that record's. Usually there are none.
@@ -25,7 +25,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of(record: Record) -> Copies {
+    pub(crate) fn of(record: Record) -> Copies {
         Copies { record, other_heads: Vec::new(), holders: 1 }
     }
 
@@ -70,9 +70,13 @@ impl Copies {
         states.iter().all(|state| state.digest() != digest)
     }
 
-    /// Returns whether the key is live, but one of the `replicas` has no record of it, or the copies are concurrent.
-    pub(super) fn may_be_collected(&self, replicas: usize, wall: Millis) -> bool {
-        (self.holders < replicas || self.are_concurrent()) && self.sized(wall).is_some()
+    /// Returns the digest of the join if that may show a collected version: the key is live, but one of the
+    /// `replicas` has no record of it, or the copies are concurrent.
+    pub(super) fn doubtful_join(&self, replicas: usize, wall: Millis) -> Option<Digest> {
+        if self.holders >= replicas && !self.are_concurrent() {
+            return None;
+        }
+        self.sized(wall).map(|state| state.digest())
     }
 
     /// Returns whether an atomic key has no round in progress, and needs none for its expiry.
@@ -145,7 +149,7 @@ impl Copies {
     }
 
     /// Returns the conflict in the joined copies, if they have one.
-    pub(super) fn conflict(&self, storage_key: &Bytes, wall: Millis) -> Option<OpenConflict> {
+    pub(crate) fn conflict(&self, storage_key: &Bytes, wall: Millis) -> Option<OpenConflict> {
         let state = self.sized(wall)?;
         let state = state.live_at(wall);
         let (mut versions, since) = state.versions();
@@ -167,7 +171,7 @@ impl Copies {
     }
 
     /// Adds the joined copies to `counts`, if they are live.
-    pub(super) fn count(&self, wall: Millis, counts: &mut Counts) {
+    pub(crate) fn count(&self, wall: Millis, counts: &mut Counts) {
         let Some(state) = self.sized(wall) else { return };
         let state = state.live_at(wall);
         counts.keys += 1;

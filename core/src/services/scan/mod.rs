@@ -23,6 +23,7 @@ mod serve_ahead;
 mod skip;
 
 pub use crate::protocol::message::pages::{Pages, Range, Skip, Stretch};
+pub(crate) use join::Copies;
 
 use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::mutant;
@@ -32,16 +33,18 @@ use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::quorum::{Need, Requirement, Scope};
 use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, SCAN_BYTES_MAX, Show};
 use crate::model::storage_key;
-use crate::model::version::KeyState;
+use crate::model::version::{Digest, KeyState};
 use crate::protocol::event::{Rows, ScanPage, StorageFailure};
 use crate::protocol::message::Message;
 use crate::runtime::step::{self, Component, PageSize, StepContext, Tasks, Timer};
 use crate::services::anti_entropy::AntiEntropy;
 use bytes::Bytes;
 use read_ahead::ReadAhead;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The maximum number of gets that one page may start.
+pub(crate) const GETS_MAX: usize = 64;
 /// The maximum number of scans in progress on one node, and separately of peers' scan requests.
 const IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of records in one reply of a replica.
@@ -97,7 +100,7 @@ pub(crate) enum Held {
     NotRequested,
     /// The joined state of R replicas.
     State(Box<KeyState>),
-    /// No replica sent the whole state, or it does not decode, so the key needs a get.
+    /// No replica sent the whole state, or it does not decode or is in doubt, so the key needs a get.
     NeedsGet,
 }
 
@@ -106,7 +109,7 @@ pub(crate) enum Ended {
     /// One page. More keys may follow even if it is short or empty.
     Page {
         found: Vec<Found>,
-        /// The counts, instead of `found`, if counts were requested.
+        /// The counts, if they were requested. `found` then has only the uncounted keys that need a get.
         counts: Counts,
         /// A limited number of storage keys on which the replying replicas differ.
         differing: Vec<Bytes>,
@@ -157,8 +160,8 @@ struct Leg<W> {
     only_conflicts: bool,
     /// Whether the next round must read all keys, to confirm a conflict that only some replicas reported.
     must_confirm: bool,
-    /// The live keys that were in doubt in the last round that had to be repeated.
-    seen_once: BTreeSet<Bytes>,
+    /// The live keys that were in doubt in the last round that had to be repeated, with their joins' digests.
+    seen_once: BTreeMap<Bytes, Digest>,
     /// The request of this round, if it only skips deleted and expired keys.
     skip: Option<Skip>,
     read_ahead: ReadAhead,
@@ -255,7 +258,7 @@ impl<W: Copy> Scans<W> {
             counts: Counts::default(),
             only_conflicts: false,
             must_confirm: false,
-            seen_once: BTreeSet::new(),
+            seen_once: BTreeMap::new(),
             skip: None,
             read_ahead: ReadAhead::default(),
             required: Requirement::of_any(0, Primaries::default()),
