@@ -9,7 +9,7 @@
 //! One replica is asked for values, and the others only for heads. A key is returned with its state if R
 //! replicas agree on it, or if the first replica has all its values. Any other key needs a separate get,
 //! as does an atomic key whose state may not be chosen. `skip` passes over stretches of tombstones, and
-//! `read_ahead` saves the rounds of slots that hold few keys.
+//! `read_ahead` saves the rounds of slots that hold few keys. `serve` is the replica's side.
 //!
 //! No state is kept between pages. A page says where the next one begins, as a storage key that stays valid
 //! across restarts and layout changes. Each key is found as a get with the same R would find it at that time,
@@ -19,6 +19,7 @@
 mod fill;
 mod join;
 mod read_ahead;
+mod serve;
 mod serve_ahead;
 mod skip;
 
@@ -26,17 +27,16 @@ pub use crate::protocol::message::pages::{Pages, Range, Skip, Stretch};
 pub(crate) use join::Copies;
 
 use crate::base::id::{Millis, NodeId, OpId, Ticket};
-use crate::base::mutant::mutant;
 use crate::base::ring::{Overlap, Primaries, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::quorum::{Need, Requirement, Scope};
-use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, SCAN_BYTES_MAX, Show};
+use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, Show};
 use crate::model::storage_key;
 use crate::model::version::{Digest, KeyState};
 use crate::protocol::event::{Rows, ScanPage, StorageFailure};
 use crate::protocol::message::Message;
-use crate::runtime::step::{self, Component, PageSize, StepContext, Tasks, Timer};
+use crate::runtime::step::{self, Component, StepContext, Tasks, Timer};
 use crate::services::anti_entropy::AntiEntropy;
 use bytes::Bytes;
 use read_ahead::ReadAhead;
@@ -51,8 +51,6 @@ const IN_FLIGHT_MAX: usize = 64;
 const RECORDS_MAX: usize = 1_024;
 /// The maximum size of a page of heads.
 const HEADS_BYTES_MAX: usize = 128 << 10;
-/// The maximum size of a page with values.
-const VALUES_BYTES_MAX: usize = SCAN_BYTES_MAX as usize + 1;
 /// The maximum number of runs that were read ahead and are joined in one step. An ordinary round follows, so
 /// that other work gets its turn.
 const BUFFERED_RUNS_MAX: usize = 4_096;
@@ -135,7 +133,7 @@ pub(crate) struct Scans<W> {
 /// began, because the page may lack the keys that a rebuild has stored since.
 enum Task {
     Own { op: OpId, was_complete: bool },
-    Peer { to: NodeId, op: OpId, range: Range, skip: Option<Skip>, was_complete: bool },
+    Peer(serve::Reading),
     Ahead(serve_ahead::Reading),
 }
 
@@ -187,18 +185,6 @@ struct Answer {
     upto: Bytes,
     /// What the replica skipped, in place of `records`.
     stretch: Option<Stretch>,
-}
-
-impl Answer {
-    /// Returns this node's answer, given a page of its records in `range`.
-    fn of(ctx: &mut StepContext, page: ScanPage, range: &Range, skip: Option<Skip>) -> Answer {
-        let upto = page.next.unwrap_or_else(|| range.end().clone());
-        let answer = Answer { records: page.rows, upto, stretch: None };
-        match skip {
-            Some(skip) => answer.into_stretch(ctx, range, skip),
-            None => answer,
-        }
-    }
 }
 
 impl<W> Default for Scans<W> {
@@ -356,10 +342,10 @@ impl<W: Copy> Scans<W> {
             }
             _ => (false, HEADS_BYTES_MAX),
         };
-        // `message` knows which slots to skip, so such a request goes there for this node too.
+        // `serve` knows which slots to skip, so such a request goes there for this node too.
         let only_conflicts = round.only_conflicts;
         if replica == place.own && !only_conflicts {
-            let page = page(records_max, bytes_max, with_values);
+            let page = serve::page(records_max, bytes_max, with_values);
             return self.tasks.page(ctx, Task::Own { op, was_complete }, range, page);
         }
         let (records_max, bytes_max) = (records_max as u32, bytes_max as u32);
@@ -399,33 +385,7 @@ impl<W: Copy> Scans<W> {
         message: Pages,
     ) {
         match message {
-            Pages::Request { op, range, .. } | Pages::Skip { op, range, .. } if !self.can_serve(&range) => {
-                ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
-            }
-            Pages::Request { op, mut range, records_max, bytes_max, with_values, only_conflicts } => {
-                let was_complete = place.has_complete_data(&range.from, &range.to);
-                // A slot that is not rebuilt may lack a conflict, so it must not be skipped.
-                if only_conflicts && was_complete {
-                    let Some(next) = trees.next_conflicts(ctx, &range) else {
-                        let (records, in_full) = (Rows::default(), true);
-                        return ctx.send(
-                            from,
-                            Message::Pages(ctx.plan, Pages::Reply { op, records, upto: range.to, in_full }),
-                        );
-                    };
-                    range = next;
-                }
-                self.serving += 1;
-                let task = Task::Peer { to: from, op, range: range.clone(), skip: None, was_complete };
-                let page = page(records_max as usize, bytes_max as usize, with_values);
-                self.tasks.page(ctx, task, range, page);
-            }
-            Pages::Skip { op, range, skip } => {
-                self.serving += 1;
-                let was_complete = place.has_complete_data(&range.from, &range.to);
-                let task = Task::Peer { to: from, op, range: range.clone(), skip: Some(skip), was_complete };
-                self.tasks.page(ctx, task, range, skip::page(skip));
-            }
+            Pages::Request { .. } | Pages::Skip { .. } => self.serve(ctx, place, trees, from, message),
             Pages::Reply { op, records, upto, in_full } => {
                 self.answered(ctx, place, (op, from), Some(Answer { records, upto, stretch: None }), in_full);
             }
@@ -443,11 +403,6 @@ impl<W: Copy> Scans<W> {
         }
     }
 
-    /// Returns whether a peer's range lies within one keyspace, and this node has room for its request.
-    fn can_serve(&self, range: &Range) -> bool {
-        is_valid(range) && self.serving < IN_FLIGHT_MAX
-    }
-
     /// Handles a page of this node's own records.
     pub(crate) fn scanned(
         &mut self,
@@ -456,33 +411,16 @@ impl<W: Copy> Scans<W> {
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
-        let always_counts = mutant!(ctx, ListsUnfilled);
-        let counts = |range: &Range, was_complete: bool| {
-            always_counts || (was_complete && place.has_complete_data(&range.from, &range.to))
-        };
         // It is unknown which keys a damaged range holds, so the page is unusable.
         let page = result.ok().filter(|page| page.damaged.is_empty());
         match self.tasks.remove(ticket) {
             Some(Task::Own { op, was_complete }) => {
                 let Some(round) = self.rounds.get(&op) else { return };
                 let answer = page.map(|page| Answer::of(ctx, page, &round.part, round.skip));
-                let in_full = counts(&round.part, was_complete);
+                let in_full = serve::is_in_full(ctx, place, &round.part, was_complete);
                 self.answered(ctx, place, (op, place.own), answer, in_full);
             }
-            Some(Task::Peer { to, op, range, skip, was_complete }) => {
-                self.serving -= 1;
-                let in_full = counts(&range, was_complete);
-                let reply = match page.map(|page| Answer::of(ctx, page, &range, skip)) {
-                    Some(Answer { upto, stretch: Some(stretch), .. }) => {
-                        Pages::Skipped { op, stretch, upto, in_full }
-                    }
-                    Some(Answer { records, upto, stretch: None }) => {
-                        Pages::Reply { op, records, upto, in_full }
-                    }
-                    None => Pages::Unable { op },
-                };
-                ctx.send(to, Message::Pages(ctx.plan, reply));
-            }
+            Some(Task::Peer(reading)) => self.scanned_for_peer(ctx, place, reading, page),
             Some(Task::Ahead(reading)) => self.scanned_ahead(ctx, place, reading, page),
             None => {}
         }
@@ -556,19 +494,6 @@ impl<W: Copy> Scans<W> {
         };
         self.ended.push((whose, ended));
     }
-}
-
-/// Returns whether a peer's range is not empty, and lies within one keyspace.
-fn is_valid(range: &Range) -> bool {
-    let keyspace = storage_key::keyspace_of(&range.from);
-    let (begin, end) = storage_key::objects(keyspace);
-    keyspace.0 != 0 && range.from >= begin && range.to <= end && !range.is_empty()
-}
-
-fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
-    let (records, bytes) = (records.clamp(1, RECORDS_MAX), bytes.clamp(1, VALUES_BYTES_MAX));
-    let size = if with_values { PageSize::records } else { PageSize::heads };
-    size(records, bytes).in_rows()
 }
 
 impl<W> Leg<W> {

@@ -5,7 +5,8 @@
 //!
 //! A replica that is busy, is being rebuilt or finds damage does not reply, and so promises nothing.
 
-use super::{IN_FLIGHT_MAX, Pages, RECORDS_MAX, Range, Scans, Task, is_valid, page};
+use super::serve::{is_valid, page};
+use super::{IN_FLIGHT_MAX, Pages, RECORDS_MAX, Range, Scans, Task};
 use crate::base::id::{NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::rows::Rows;
