@@ -28,6 +28,7 @@ impl<W> Leg<W> {
     /// Adds the joined replies to the page. Returns whether the page is complete.
     pub(super) fn merge_replies(&mut self, ctx: &StepContext, place: &Placement) -> bool {
         self.read_ahead.observe(&self.answers, &self.part);
+        self.has_advanced = true;
         // Stop where the shortest reply ends, because that replica may hold keys beyond it.
         let mut upto = self.part.end().clone();
         for answer in &self.answers {
@@ -39,7 +40,7 @@ impl<W> Leg<W> {
         }
         if let Some(skip) = self.skip {
             self.skip = self.pass_stretch(place, skip, upto);
-            return self.must_end(ctx, place);
+            return self.wanted.range.is_empty();
         }
         let mut looked_at = self.part.clone();
         if looked_at.backwards {
@@ -68,6 +69,7 @@ impl<W> Leg<W> {
                 // The other replicas skipped this slot, and may hold a version that replaces the conflict.
                 if copies.conflict(&storage_key, self.wanted.wall).is_some() {
                     self.must_confirm = true;
+                    self.has_advanced = false;
                     self.wanted.range.advance_to(storage_key);
                     return false;
                 }
@@ -89,7 +91,8 @@ impl<W> Leg<W> {
                     let position =
                         if looked_at.backwards { storage_key::after(&storage_key) } else { storage_key };
                     self.wanted.range.advance_to(position);
-                    return taken > 0 && self.must_end(ctx, place);
+                    self.has_advanced = taken > 0;
+                    return false;
                 }
                 // A busy key may never have the same join twice. The coordinator of a get has its GC marker.
                 self.take_unsettled(storage_key, &copies);
@@ -106,12 +109,7 @@ impl<W> Leg<W> {
             self.records_max = taken.max(RECORDS_MIN);
         }
         self.records_max = (self.records_max * 2).min(RECORDS_MAX);
-        self.must_end(ctx, place)
-    }
-
-    /// Returns whether the page ends although it is not full. Runs that were read ahead need no more time.
-    fn must_end(&self, ctx: &StepContext, place: &Placement) -> bool {
-        self.wanted.range.is_empty() || (ctx.now >= self.enough_at && !self.is_next_run_buffered(place))
+        self.wanted.range.is_empty()
     }
 
     /// Returns how many more keys and bytes fit in the page, or `None` if it is full. The key that exceeds

@@ -176,6 +176,8 @@ struct Leg<W> {
     due: Millis,
     /// After this time, the page ends with what has been found so far.
     enough_at: Millis,
+    /// Whether the last join made progress. Otherwise, ending the page would make the next one repeat it.
+    has_advanced: bool,
 }
 
 /// One replica's reply.
@@ -255,6 +257,7 @@ impl<W: Copy> Scans<W> {
             rebuilding: 0,
             due: ctx.now,
             enough_at,
+            has_advanced: false,
         };
         self.advance(ctx, place, round);
     }
@@ -277,7 +280,7 @@ impl<W: Copy> Scans<W> {
             let replicas = ranked(place, &required);
             let missing = required.missing(replicas.iter().copied());
             round.required = required;
-            if missing > 0 {
+            if missing > 0 && !round.is_out_of_time(ctx) {
                 return self.give_up(round, missing);
             }
             round.part = part;
@@ -293,7 +296,8 @@ impl<W: Copy> Scans<W> {
                 return self.ended.push((round.requester, round.into_page()));
             }
         };
-        if buffered_runs > 0 && ctx.now >= round.enough_at {
+        // Runs that were read ahead take no time, so a late page ends only before a round.
+        if round.is_out_of_time(ctx) {
             return self.ended.push((round.requester, round.into_page()));
         }
         round.ask_ahead(ctx, place);
@@ -497,6 +501,11 @@ impl<W: Copy> Scans<W> {
 }
 
 impl<W> Leg<W> {
+    /// Returns whether the page ends although it is not full.
+    fn is_out_of_time(&self, ctx: &StepContext) -> bool {
+        self.has_advanced && ctx.now >= self.enough_at
+    }
+
     /// Returns how many more replicas must answer.
     fn missing(&self) -> u32 {
         self.required.missing(self.counted.iter().copied())

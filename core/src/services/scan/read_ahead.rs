@@ -8,7 +8,7 @@
 //! every failure. `serve_ahead` is the replica's side.
 
 use super::join::Joined;
-use super::{Answer, HEADS_BYTES_MAX, Leg, Pages, RECORDS_MAX, Range, next_run, ranked, requirement};
+use super::{Answer, HEADS_BYTES_MAX, Leg, Pages, RECORDS_MAX, Range, ranked, requirement};
 use crate::base::id::{NodeId, OpId};
 use crate::base::record::Record;
 use crate::base::rows::{Rows, RowsBuilder};
@@ -99,12 +99,6 @@ impl ReadAhead {
 }
 
 impl<W> Leg<W> {
-    /// Returns whether the next run of a nonempty range can be joined without a round.
-    pub(super) fn is_next_run_buffered(&self, place: &Placement) -> bool {
-        let (part, required) = next_run(place, &self.wanted);
-        self.buffered_answers(&part, &required, &ranked(place, &required)).is_some()
-    }
-
     /// Returns the answers for a run, if enough of its `primaries` have sent them ahead, and no key is in doubt.
     pub(super) fn buffered_answers(
         &self,
