@@ -5,6 +5,7 @@
 //! is `packed`. No marker is dropped for lack of memory, because that resurrects data. A full node confirms no more
 //! keys instead.
 
+mod bucket;
 mod cohorts;
 mod dictionary;
 mod packed;

@@ -8,6 +8,7 @@
 //!   entry  marker │ unless it is closed: keyspace, slot, the last agreed marker?, the last closed marker?
 //! ```
 
+use super::bucket::Bucket;
 use super::cohorts::{Cohorts, Created};
 use super::dictionary::Dictionary;
 use super::{MarkerEntry, Unclosed};
@@ -37,7 +38,9 @@ type RowId = [u8; 14];
 pub(super) struct PackedMarkers {
     pub(super) hash_key: [u8; 32],
     /// The buckets that have rows.
-    buckets: BTreeMap<u32, Box<[u8]>>,
+    buckets: BTreeMap<u32, Bucket>,
+    /// Where the sweep moves the next bucket.
+    block: BytesMut,
     dictionary: Dictionary,
     pub(super) totals: Totals,
     /// The bucket at which the next sweep continues.
@@ -94,6 +97,11 @@ fn rows(mut bucket: &[u8]) -> impl Iterator<Item = Row<'_>> {
     })
 }
 
+fn rows_of(bucket: &Bucket) -> impl Iterator<Item = Row<'_>> {
+    let [swept, added] = bucket.parts();
+    rows(swept).chain(rows(added))
+}
+
 impl PackedMarkers {
     fn locate(&self, storage_key: &[u8]) -> (u32, RowId) {
         let hash = blake3::keyed_hash(&self.hash_key, storage_key);
@@ -106,7 +114,7 @@ impl PackedMarkers {
             return None;
         }
         let (bucket, id) = self.locate(storage_key);
-        let row = rows(self.buckets.get(&bucket)?).find(|row| row.id == id)?;
+        let row = rows_of(self.buckets.get(&bucket)?).find(|row| row.id == id)?;
         Some(self.unpack(&row))
     }
 
@@ -119,8 +127,7 @@ impl PackedMarkers {
             rows(&row).any(|row| self.unpack(&row).gc_marker.is_packed_form_of(&entry.gc_marker)),
             "packing loses nothing"
         );
-        let bucket = self.buckets.entry(bucket).or_default();
-        *bucket = [&bucket[..], &row[..]].concat().into();
+        self.buckets.entry(bucket).or_default().push(&row);
     }
 
     pub(super) fn remove(&mut self, storage_key: &[u8]) -> Option<MarkerEntry> {
@@ -169,9 +176,14 @@ impl PackedMarkers {
                 }
             },
         );
+        // Unchanged buckets move too, because a single one would keep its whole block allocated.
+        for (_, bucket) in self.buckets.range_mut(self.sweep_from..end) {
+            bucket.move_to(&mut self.block);
+        }
         self.sweep_from = end % BUCKETS;
         if self.buckets.is_empty() {
             self.dictionary = Dictionary::default();
+            self.block = BytesMut::new();
         }
     }
 
@@ -182,11 +194,11 @@ impl PackedMarkers {
         is_selected: impl Fn(&Row) -> bool,
         mut replace: impl FnMut(&mut PackedMarkers, &Row, &mut BytesMut),
     ) {
-        let changes = |_: &u32, bucket: &mut Box<[u8]>| rows(bucket).any(|row| is_selected(&row));
+        let changes = |_: &u32, bucket: &mut Bucket| rows_of(bucket).any(|row| is_selected(&row));
         let mut new = BytesMut::new();
         for (number, old) in Vec::from_iter(self.buckets.extract_if(buckets, changes)) {
             new.clear();
-            for row in rows(&old) {
+            for row in rows_of(&old) {
                 if is_selected(&row) {
                     self.totals.subtract(row.flags, row.bytes.len());
                     replace(self, &row, &mut new);
@@ -195,7 +207,7 @@ impl PackedMarkers {
                 }
             }
             if !new.is_empty() {
-                self.buckets.insert(number, new[..].into());
+                self.buckets.entry(number).or_default().push(&new);
             }
         }
     }
