@@ -3,6 +3,9 @@
 //! One writer inserts operations in log order. Keys and small values are slices of their WAL frame, so an
 //! insert does not copy them. Each key has one entry: a put or remove replaces it, and a merge is stacked on
 //! it. No old versions are kept, so there are no snapshots.
+//!
+//! A removed key would keep the frame of its first write in memory. So once keys are being removed, short keys and
+//! small heads are copied after all.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::{BinaryHeap, PeekMut};
@@ -10,8 +13,8 @@ use std::collections::btree_map::{self as map, BTreeMap};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
-use parking_lot::{RwLock, RwLockReadGuard};
+use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::fragment::{Body, Fragment, Fragments, Kind, Value, reduce};
@@ -30,6 +33,10 @@ const PREFETCH_ENTRIES: usize = 16;
 
 /// Heads up to this length are offered to [`Fold::fold_eagerly`].
 const SMALL_HEAD_BYTES_MAX: usize = 64;
+/// Longer keys are never copied, because copies do not count towards the memtable's size.
+const COPIED_KEY_BYTES_MAX: usize = 64;
+/// Copies share buffers of this size, so that they need no allocation each.
+const COPY_BUFFER_BYTES: usize = 4 << 10;
 
 /// One key's stack of fragments. `older` is empty for nearly all keys, and then needs no allocation.
 struct Entry {
@@ -56,6 +63,8 @@ pub(crate) struct Memtable {
     bytes: AtomicUsize,
     /// The number of removes that replaced a record of this memtable.
     removed: AtomicUsize,
+    /// The unused rest of the newest buffer for copies.
+    copy_buffer: Mutex<BytesMut>,
     /// The number of the log that holds this memtable's operations.
     pub(crate) log_number: u64,
     /// The sequence number of the first write that this memtable may hold.
@@ -68,6 +77,7 @@ impl Memtable {
             shards: std::array::from_fn(|_| RwLock::default()),
             bytes: AtomicUsize::new(0),
             removed: AtomicUsize::new(0),
+            copy_buffer: Mutex::default(),
             log_number,
             sequence_first,
         }
@@ -103,18 +113,32 @@ impl Memtable {
         self.bytes.fetch_add(frame_bytes, Ordering::Relaxed);
     }
 
+    fn copy(&self, bytes: &[u8]) -> Bytes {
+        let mut buffer = self.copy_buffer.lock();
+        if buffer.capacity() < bytes.len() {
+            *buffer = BytesMut::with_capacity(COPY_BUFFER_BYTES);
+        }
+        buffer.extend_from_slice(bytes);
+        buffer.split().freeze()
+    }
+
     /// Inserts a fragment. `pack` converts a folded body to its stored form.
     pub(crate) fn insert(
         &self,
         key: Bytes,
-        fragment: Fragment,
+        mut fragment: Fragment,
         fold: &dyn Fold,
         pack: &mut dyn FnMut(Bytes) -> Body,
     ) {
+        let copies = key.len() <= COPIED_KEY_BYTES_MAX && self.removed.load(Ordering::Relaxed) > 0;
+        let map_key = MapKey::new(if copies { self.copy(&key) } else { key.clone() });
         let mut shard = self.shard(&key).write();
-        let entry = match shard.entry(MapKey::new(key.clone())) {
+        let entry = match shard.entry(map_key) {
             map::Entry::Vacant(place) => {
                 self.charge(ENTRY_OVERHEAD_BYTES);
+                if copies && small_head(&fragment).is_some() {
+                    fragment.head = self.copy(&fragment.head);
+                }
                 place.insert(Entry { newest: fragment, older: Vec::new() });
                 return;
             }
@@ -363,6 +387,25 @@ mod tests {
         table.insert(Bytes::from("k"), Fragment::remove(), &NewestWins, &mut Body::raw);
         assert_eq!(table.get(b"k").len(), 1);
         assert!(table.get(b"other").is_empty());
+    }
+
+    #[test]
+    fn a_removed_key_frees_its_frame() {
+        let table = Memtable::new(1, 1);
+        let insert =
+            |key: Bytes, fragment: Fragment| table.insert(key, fragment, &NewestWins, &mut Body::raw);
+        insert(Bytes::from("first"), fragment(Kind::Put, "h"));
+        insert(Bytes::from("first"), Fragment::remove());
+
+        let frame = Bytes::copy_from_slice(b"key value sum 1");
+        let value = Value::Held(Body::raw(frame.slice(4..9)));
+        insert(frame.slice(..3), Fragment { value, ..fragment(Kind::Put, "h") });
+        insert(frame.slice(10..13), Fragment { head: frame.slice(14..), ..fragment(Kind::Merge, "") });
+        assert!(!frame.is_unique());
+        insert(Bytes::from("key"), Fragment::remove());
+        assert!(frame.is_unique());
+        assert_eq!(table.get(b"key")[0].kind, Kind::Remove);
+        assert_eq!(heads(&table.get(b"sum")), ["1"]);
     }
 
     #[test]

@@ -28,8 +28,8 @@ use crate::wal::writer::LogWriter;
 const COPY_RAW_BYTES_MAX: usize = 16 << 10;
 /// Upper bound on the encoded size of an operation's kind and lengths.
 const FRAMING_BYTES: usize = 16;
-/// A memtable is flushed early once the entries of removed keys take one in this many bytes of its limit. With the log
-/// frames that they keep in memory, they take several times as much.
+/// A memtable is flushed early once the entries of removed keys take one in this many bytes of its limit. With the
+/// records that were written along with them, they take several times as much.
 const REMOVED_DIVISOR: usize = 12;
 
 /// The active WAL and its state.
