@@ -22,6 +22,7 @@ fn introduced_by(message: &Message) -> Protocol {
     match message {
         Message::Tree(_, Exchange::AskParts { .. } | Exchange::Parts { .. }) => Protocol::V9,
         Message::Tree(_, Exchange::Differing { is_complete: true, .. }) => Protocol::V9,
+        Message::Consensus(ConsensusMessage::ChosenDelta(_)) => Protocol::V9,
         Message::Gossip(Gossip::Witnessed { .. }) => Protocol::V9,
         Message::Pages(_, Pages::Skip { .. } | Pages::Skipped { .. }) => Protocol::V9,
         Message::Pages(_, Pages::ReadAhead(_) | Pages::Ahead(_)) => Protocol::V9,

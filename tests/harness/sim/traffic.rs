@@ -37,7 +37,11 @@ impl Kind {
             Message::Forward { .. } | Message::Forwarded { .. } => Kind::Forward,
             Message::Read { .. } | Message::ReadReply { .. } => Kind::Read,
             Message::Replicate { .. } | Message::Hint { .. } | Message::Replicated { .. } => Kind::Replicate,
-            Message::Consensus(ConsensusMessage::Chosen(_) | ConsensusMessage::Metadata(_)) => Kind::Decree,
+            Message::Consensus(
+                ConsensusMessage::Chosen(_)
+                | ConsensusMessage::ChosenDelta(_)
+                | ConsensusMessage::Metadata(_),
+            ) => Kind::Decree,
             Message::Consensus(_) => Kind::Consensus,
             Message::Transfer(..) => Kind::Transfer,
             Message::Scrub(..) => Kind::Scrub,

@@ -217,7 +217,7 @@ impl Decree {
         }))
     }
 
-    fn read_on(r: &mut Reader, base: Head) -> Result<Arc<Decree>, Malformed> {
+    pub(super) fn read_on(r: &mut Reader, base: Head) -> Result<Arc<Decree>, Malformed> {
         Some(Decree::read(r)?).filter(|decree| decree.base == base).ok_or(Malformed("base of a decree"))
     }
 

@@ -154,6 +154,7 @@ fn each_message_comes_back_and_no_damage_to_it_is_a_panic() {
         vote(Vote::Outbid(8)),
         ConsensusMessage::At(base),
         ConsensusMessage::Chosen(vec![Decree::empty(base, NodeId(1)).into()]),
+        ConsensusMessage::ChosenDelta(Box::new(DecreeDelta::new(&decree, &metadata.layout))),
         ConsensusMessage::Metadata(Box::new(metadata)),
     ] {
         let message = Message::Consensus(agreement);

@@ -13,6 +13,7 @@
 
 mod codec;
 mod datacenters;
+mod delta;
 mod document;
 mod edits;
 mod founders;
@@ -27,6 +28,7 @@ mod queue;
 mod scopes;
 
 pub(crate) use datacenters::Holders;
+pub use delta::DecreeDelta;
 pub use document::{ChangeId, Decree, HISTORY_MAX, Head, InvalidChangeId, Metadata, Relation};
 pub use edits::{Edit, PlanDigest, ZONE_BYTES_MAX};
 pub use ledger::Ledger;
@@ -194,6 +196,8 @@ fn interleaved(members: Vec<&Member>, group: fn(&RingNode) -> (Datacenter, &str)
 
 #[cfg(test)]
 mod datacenters_test;
+#[cfg(test)]
+mod delta_test;
 #[cfg(test)]
 mod founders_test;
 #[cfg(test)]

@@ -1,14 +1,14 @@
 //! Consensus messages, which choose the next metadata version and distribute chosen ones (R18).
 //!
 //! ```text
-//!   proposer   Request ─▶ voter ─▶ Vote, once the vote is durable      twice; then Chosen to all members
+//!   proposer   Request ─▶ voter ─▶ Vote, once the vote is durable      twice; then Chosen or ChosenDelta to all
 //!   any node   At ─▶ member ─▶ Chosen or Metadata if the member is ahead, At if it is behind
 //! ```
 
 use crate::base::id::DiskId;
 use crate::base::ring::{Arcs, PlanVersion};
 use crate::base::wire::{Malformed, Reader, Writer};
-use crate::model::layout::{Ballot, Decree, Head, Metadata, Vote, VoteConditions, VoteRequest};
+use crate::model::layout::{Ballot, Decree, DecreeDelta, Head, Metadata, Vote, VoteConditions, VoteRequest};
 use bytes::{BufMut, BytesMut};
 use std::sync::Arc;
 
@@ -32,6 +32,8 @@ pub enum ConsensusMessage {
     At(Head),
     /// Consecutive decrees that were chosen.
     Chosen(Vec<Arc<Decree>>),
+    /// A chosen decree that changes the layout (protocol 9).
+    ChosenDelta(Box<DecreeDelta>),
     /// The sender's latest metadata, in full.
     Metadata(Box<Metadata>),
     /// The sender has completed the phase of this plan.
@@ -93,6 +95,10 @@ impl ConsensusMessage {
                 copied.arcs.put(b);
                 b.put_u16(copied.arc_sectors);
             }
+            ConsensusMessage::ChosenDelta(delta) => {
+                b.put_u8(9);
+                delta.put(b);
+            }
         }
     }
 
@@ -115,6 +121,7 @@ impl ConsensusMessage {
                     Box::new(Copied { arcs, arc_sectors: u16::from_be_bytes(r.array("sectors")?) }),
                 )
             }
+            9 => ConsensusMessage::ChosenDelta(Box::new(DecreeDelta::read(r)?)),
             _ => return Err(Malformed("agreement")),
         })
     }

@@ -6,9 +6,9 @@ use crate::base::ring::PlanVersion;
 use crate::cluster::membership::RejoinReason;
 use crate::cluster::metadata::catalog_edits::keyspaces_test::{agreed, ask, create, is_done, replies, send};
 use crate::model::catalog::{KeyspaceEntry, Policy, Settings};
-use crate::model::layout::ChangeId;
+use crate::model::layout::{ChangeId, Decree, DecreeDelta};
 use crate::model::request::{Basis, Level, Outcome, Problem};
-use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
+use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, When};
 use crate::protocol::event::{Effect, Event, Notice};
 use crate::protocol::message::{ConsensusMessage, Message};
 use crate::scenario::{Cluster, values};
@@ -234,6 +234,40 @@ fn an_uncertain_question_names_the_change_that_it_was_about() {
     let mut cluster = begin(3);
     let change = format!("3-{:032}", 0).parse().unwrap();
     assert_eq!(uncertain(&mut cluster, AdminRequest::GetOutcome { change }, 1), change);
+}
+
+#[test]
+fn deltas_alone_spread_a_layout() {
+    let mut cluster = begin(4);
+    let joiner = cluster.invite(0);
+    cluster.run_for(3_000);
+    cluster.holds = |_, message| {
+        matches!(message, Message::Consensus(ConsensusMessage::Chosen(_) | ConsensusMessage::Metadata(_)))
+    };
+    let preview = cluster.admin_request(0, AdminRequest::Preview(Vec::new(), When::Now));
+    let AdminReply::Preview(preview) = preview else { panic!("no preview") };
+    let commit = AdminRequest::Commit { edits: preview.edits, digest: preview.digest, when: When::Now };
+    cluster.admin_request(0, commit);
+    assert!(cluster.nodes[joiner].metadata().layout.moving.is_some());
+}
+
+#[test]
+fn an_unusable_delta_starts_a_catch_up() {
+    let mut cluster = begin(3);
+    let (from, own) = (cluster.id(1), cluster.nodes[0].metadata().clone());
+    let mut layout = own.layout.clone();
+    layout.members[1].ring.weight += 1.0;
+    for versions_ahead in [0, 1] {
+        let mut decree = Decree { layout: Some(layout.clone()), ..Decree::empty(own.head, from) };
+        decree.base.version += versions_ahead;
+        let delta = Box::new(DecreeDelta::new(&decree, &layout));
+        let message = Message::Consensus(ConsensusMessage::ChosenDelta(delta));
+        let mut effects = Vec::new();
+        cluster.nodes[0].handle(cluster.now, Event::Message { from, message }, &mut effects);
+        let head = Message::Consensus(ConsensusMessage::At(own.head));
+        assert!(effects.iter().any(|it| matches!(it, Effect::Send { message, .. } if *message == head)));
+        assert_eq!(cluster.nodes[0].metadata(), &own);
+    }
 }
 
 #[test]

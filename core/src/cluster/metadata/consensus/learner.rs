@@ -55,6 +55,15 @@ impl MetadataService {
                 }
                 _ => self.learn(ctx, membership, &decrees),
             },
+            ConsensusMessage::ChosenDelta(delta) => match self.metadata().relation(delta.base) {
+                Relation::Same => match delta.expand(self.layout()) {
+                    Ok(decree) => self.learn(ctx, membership, &[decree]),
+                    // Catching up uses no deltas, so it cannot fail in the same way.
+                    Err(_) => self.send_head(ctx, from),
+                },
+                Relation::Ahead => self.send_head(ctx, from),
+                Relation::Behind | Relation::Forked => {}
+            },
             ConsensusMessage::Metadata(metadata) => self.adopt(ctx, membership, from, *metadata),
         }
     }

@@ -15,8 +15,10 @@ use crate::base::mutant::{MutantSource, mutant};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::catalog_edits::change_request::{ChangeRequest, Plan};
-use crate::model::catalog::Revision;
-use crate::model::layout::{Ballot, Decree, Electorate, Head, Progress, Proposer, Vote, VoteConditions};
+use crate::model::catalog::{Protocol, Revision};
+use crate::model::layout::{
+    Ballot, Decree, DecreeDelta, Electorate, Head, Progress, Proposer, Vote, VoteConditions,
+};
 use crate::model::version::Stamp;
 use crate::protocol::admin::{AdminProblem, AdminReply};
 use crate::protocol::event::Effect;
@@ -257,8 +259,13 @@ impl MetadataService {
     }
 
     fn on_decree_chosen(&mut self, ctx: &mut StepContext, membership: &mut Membership, decree: Arc<Decree>) {
+        let chosen = if decree.layout.is_some() && self.catalog().protocol() >= Protocol::V9 {
+            ConsensusMessage::ChosenDelta(Box::new(DecreeDelta::new(&decree, self.layout())))
+        } else {
+            ConsensusMessage::Chosen(vec![decree.clone()])
+        };
         for to in membership.linked() {
-            ctx.send(to, Message::Consensus(ConsensusMessage::Chosen(vec![decree.clone()])));
+            ctx.send(to, Message::Consensus(chosen.clone()));
         }
         self.learn(ctx, membership, &[decree]);
     }
