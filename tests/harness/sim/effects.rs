@@ -491,7 +491,7 @@ impl World {
             self.on_round_message((node, peer), message, &mut fate)?;
         }
         let bytes = message.encode();
-        self.traffic.count(message, bytes.len());
+        self.traffic.count(node, message, bytes.len());
         let hash = hash_bytes(&bytes);
         let (from, name) = (&self.machines[node].name, &self.machines[peer].name);
         self.trace.note(self.now_us, ">>", [(node << 8 | peer) as u64, hash, fate_number(fate)], || {
