@@ -200,6 +200,8 @@ options! {
     gathers_copies,
     /// If 1, each client uses only the nodes of one datacenter.
     local_clients,
+    /// The number of groups of clients, each of which has its own keys; 0 means one.
+    client_groups,
     /// The number of clients that read a document once, and then save it again and again.
     editors,
     /// The share of the requests for a document that are patches.

@@ -23,6 +23,9 @@ const OPERATED: usize = 0;
 /// The node that is down. Like the replaced one, it is not a voter at any size.
 const DOWN: usize = 7;
 const REPLACED: usize = 8;
+/// The number of clients that share keys. A client can delete or replace only what it has seen, so it must have
+/// equally many keys at every size.
+const GROUP_CLIENTS: u64 = 14;
 /// The bits of `siblings` and `lww` in `workload::KEYSPACES`.
 const KEYSPACES: u64 = 0b1001;
 
@@ -50,6 +53,7 @@ fn options(nodes: u64) -> Options {
         vnodes: 64,
         keyspaces: KEYSPACES,
         clients: nodes,
+        client_groups: nodes / GROUP_CLIENTS,
         keys: 2 * nodes,
         replicas: 3,
         read_quorum: 2,

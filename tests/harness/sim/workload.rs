@@ -186,7 +186,9 @@ pub(super) fn plan(
     (client, only): (usize, Option<KeyIndex>),
     remembers: &[Option<Memory>],
 ) -> Plan {
+    let groups = options.client_groups.max(1) as usize;
     let mine: Vec<KeyIndex> = (0..history.keys.len())
+        .filter(|key| history.keys[*key].solo.is_some() || key % groups == client % groups)
         .filter(|key| history.keys[*key].solo.is_none_or(|owner| owner == client))
         .filter(|key| only.is_none_or(|only| only == *key))
         .collect();
