@@ -81,6 +81,14 @@ impl Node {
                 Action::PersistMembers(ticket) => {
                     self.enter_membership(now, effects, |component, ctx| component.sync_members(ctx, ticket))
                 }
+                Action::RestartReads(objects) => {
+                    self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                        component.restart_among(ctx, cluster_view, &objects)
+                    });
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.restart_inspections(ctx, cluster_view, &objects)
+                    });
+                }
                 Action::Close(target, round) => {
                     self.enter_replica(now, effects, |component, ctx, components| {
                         component.close(ctx, components, target, round)

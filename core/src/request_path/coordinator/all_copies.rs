@@ -13,6 +13,8 @@ use crate::protocol::message::{Message, ReadAnswer, Refusal};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::{StepContext, Timer};
+use bytes::Bytes;
+use std::collections::BTreeSet;
 
 /// A request that waits for the replies of all reachable primaries, or for its deadline.
 pub(super) struct Gathering {
@@ -172,6 +174,26 @@ impl Coordinator {
             Replies::Stored(replicas) => imported(cluster_view, &admitted, replicas),
         };
         admitted.origin.answer(ctx, cluster_view, outcome);
+    }
+
+    /// Restarts the inspections of these storage keys.
+    pub(crate) fn restart_inspections(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        objects: &BTreeSet<Bytes>,
+    ) {
+        let is_affected = |it: &Gathering| {
+            matches!(it.replies, Replies::Copies(_)) && objects.contains(&it.admitted.target.storage_key)
+        };
+        let affected: Vec<_> = self.all_copies.extract_if(.., |_, it| is_affected(it)).collect();
+        for (op, Gathering { admitted, .. }) in affected {
+            ctx.clear_timer(admitted.deadline, Timer::AllCopies(op));
+            let origin = admitted.origin;
+            if let Err(problem) = self.inspect(ctx, cluster_view, admitted) {
+                origin.refuse(ctx, cluster_view, problem);
+            }
+        }
     }
 
     /// Fails these requests after a plan change, which invalidates their replies. Both are safe to repeat.

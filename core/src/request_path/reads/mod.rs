@@ -37,7 +37,7 @@ use crate::runtime::step::{Actions, Component, StepContext, Tasks, Timer};
 use flights::Flights;
 use latency::Latencies;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use view_cache::{CallId, ViewCache};
 use waiters::{Route, Waiter};
 
@@ -241,28 +241,47 @@ impl Reads {
         self.start_or_coalesce(ctx, read, is_hot);
     }
 
-    /// Restarts every read that is still gathering replies after a plan change. Each gets a new id, so that
-    /// replies from the old plan are ignored.
+    /// Restarts every read that is still gathering replies after a plan change.
     pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
-        let own = ctx.config.node;
         let is_gathering =
             |read: &Read| matches!(read.awaits, Awaits::Start | Awaits::Replicas | Awaits::Repairs);
         let gathering: Vec<_> = self.reads.extract_if(.., |_, read| is_gathering(read)).collect();
-        for (mut op, mut read) in gathering {
+        for (op, mut read) in gathering {
             let required = cluster_view.requirement(&read.target, read.need);
-            read.is_orphaned = !required.primaries.contains(&own);
-            read.quorum = quorum_of(own, required, read.quorum.tracker.is_sloppy());
-            if std::mem::replace(&mut read.awaits, Awaits::Start) != Awaits::Start {
-                let former = std::mem::replace(&mut op, ctx.op());
-                read.hedge_at.take().into_iter().for_each(|at| ctx.clear_timer(at, Timer::Hedge(former)));
-                ctx.clear_timer(read.deadline, Timer::Read(former));
-                ctx.set_timer(read.deadline, Timer::Read(op));
-                read.route.iter().for_each(|route| self.flights.restarted(route, op));
-                read.merged = KeyState::empty(read.merged.kind());
-                self.actions.push(Action::Start(op));
-            }
-            self.reads.insert(op, read);
+            read.is_orphaned = !required.primaries.contains(&ctx.config.node);
+            self.restart(ctx, op, read, required);
         }
+    }
+
+    /// Restarts the reads of these storage keys that are still gathering replies.
+    pub(crate) fn restart_among(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        objects: &BTreeSet<bytes::Bytes>,
+    ) {
+        let is_affected =
+            |read: &Read| read.awaits == Awaits::Replicas && objects.contains(&read.target.storage_key);
+        let affected: Vec<_> = self.reads.extract_if(.., |_, read| is_affected(read)).collect();
+        for (op, read) in affected {
+            let required = cluster_view.requirement(&read.target, read.need);
+            self.restart(ctx, op, read, required);
+        }
+    }
+
+    /// Discards a read's replies. It keeps its deadline but gets a new id, so that replies in flight are ignored.
+    fn restart(&mut self, ctx: &mut StepContext, mut op: OpId, mut read: Box<Read>, required: Requirement) {
+        read.quorum = quorum_of(ctx.config.node, required, read.quorum.tracker.is_sloppy());
+        if std::mem::replace(&mut read.awaits, Awaits::Start) != Awaits::Start {
+            let former = std::mem::replace(&mut op, ctx.op());
+            read.hedge_at.take().into_iter().for_each(|at| ctx.clear_timer(at, Timer::Hedge(former)));
+            ctx.clear_timer(read.deadline, Timer::Read(former));
+            ctx.set_timer(read.deadline, Timer::Read(op));
+            read.route.iter().for_each(|route| self.flights.restarted(route, op));
+            read.merged = KeyState::empty(read.merged.kind());
+            self.actions.push(Action::Start(op));
+        }
+        self.reads.insert(op, read);
     }
 
     /// Discards a peer's latency history when its link is re-established.

@@ -12,7 +12,7 @@ use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::protocol::message::Message;
 use crate::scenario::{Cluster, named, values};
-use crate::services::tombstone_gc::TombstoneGcMessage;
+use crate::services::tombstone_gc::{GcMarkers, TombstoneGcMessage};
 use bytes::Bytes;
 
 /// Reads an outdated value at the coordinator, and the other replicas once they have collected its tombstone.
@@ -58,6 +58,8 @@ fn read_across_collection(
     cluster.run();
     let copies = cluster.disks.iter().filter(|disk| disk.contains_key(&target.storage_key));
     assert_eq!(copies.count(), usize::from(is_close_lost));
+    // A read must not depend on the marker, which a later round may replace.
+    cluster.nodes[reader].tombstone_gc.gc_markers = GcMarkers::default();
     cluster.release();
     cluster.outcomes.remove(&ticket).expect("all replicas have replied")
 }
@@ -209,4 +211,12 @@ fn a_slow_get_revives_no_key() {
             assert!(matches!(&outcome, Outcome::Got(reply) if values(reply).is_empty()), "{outcome:?}");
         }
     }
+}
+
+#[test]
+fn a_slow_inspection_revives_no_key() {
+    let outcome = read_across_collection(Policy::Siblings, "key", Operation::Inspect, true);
+    let Outcome::Inspected(found) = outcome else { panic!("{outcome:?}") };
+    assert!(found.copies.iter().all(|(_, copy)| copy.is_ok()));
+    assert!(!found.joined.is_live(found.viewed_at));
 }

@@ -94,7 +94,7 @@ impl<W> Leg<W> {
                     self.has_advanced = taken > 0;
                     return false;
                 }
-                // A busy key may never have the same join twice. The coordinator of a get has its GC marker.
+                // A busy key may never have the same join twice. A get restarts if its key is collected.
                 self.take_unsettled(storage_key, &copies);
             } else {
                 self.take_key(ctx, storage_key, copies, answers.len());

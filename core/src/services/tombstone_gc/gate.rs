@@ -3,7 +3,7 @@
 //! Nothing that a marker covers is accepted or sent, even if it was read or received before the marker was
 //! created. States on this node's own disk are not filtered here: closing a round removes those.
 
-use super::gc_marker::{Filtered, GcMarker};
+use super::gc_marker::Filtered;
 use super::gc_markers::GcMarkers;
 use crate::base::id::{KeyspaceId, OpId};
 use crate::model::storage_key;
@@ -12,7 +12,6 @@ use crate::model::version::{DotSet, KeyState, Stamp, codec};
 use crate::protocol::event::{Effect, Effects, Record};
 use crate::protocol::message::tombstone_gc::{GcCandidate, TombstoneGcMessage};
 use bytes::Bytes;
-use std::borrow::Cow;
 
 impl GcMarkers {
     /// Returns the part of an incoming state that is new here, or `None` if all of it was collected.
@@ -66,26 +65,16 @@ impl GcMarkers {
     /// may hold a version that is dead by the time of the last reply, and the read would show it next to its
     /// successor. Returns `None` if the state is unchanged.
     pub(crate) fn filter_read(&self, storage_key: &Bytes, gathered: &KeyState) -> Option<KeyState> {
-        let mut gc_marker = self.in_force(storage_key)?;
-        // The agreed state stays, because its repair tells a replica that it has missed the `Close`.
-        let deletes = |it: &GcMarker| {
-            it.may_be_reaped() && !it.is_of(gathered) && it.filter(gathered) == Filtered::Covered
-        };
-        let mut is_deleted = deletes(&gc_marker);
-        // A new round does not undo what an earlier one removed.
-        if !is_deleted
-            && !gc_marker.closed
-            && let Some(replaced) = self.find_replaced(storage_key, deletes)
-        {
-            (gc_marker, is_deleted) = (Cow::Owned(replaced), true);
-        }
-        if is_deleted && !gc_marker.closed {
-            // The replicas may have received the `Close` before this node.
-            gc_marker.to_mut().closed = true;
-        }
+        let gc_marker = self.in_force(storage_key)?;
         match gathered {
             KeyState::Causal(siblings) => gc_marker.without_dead(siblings).map(KeyState::Causal),
-            KeyState::Lww(_) | KeyState::Lattice(_) => is_deleted.then(|| KeyState::empty(gathered.kind())),
+            KeyState::Lww(_) | KeyState::Lattice(_) => {
+                // The agreed state stays, because its repair tells a replica that it has missed the `Close`.
+                let is_outdated = gc_marker.is_reaped()
+                    && !gc_marker.is_of(gathered)
+                    && gc_marker.filter(gathered) == Filtered::Covered;
+                is_outdated.then(|| KeyState::empty(gathered.kind()))
+            }
             KeyState::Atomic(_) => None,
         }
     }

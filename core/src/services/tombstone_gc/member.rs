@@ -20,7 +20,7 @@ use crate::protocol::event::{Effect, Record, StorageFailure};
 use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate, KEYS_MAX, TombstoneGcMessage};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Identifies a round on a member: its GC coordinator and its id.
@@ -341,9 +341,16 @@ impl TombstoneGc {
             return self.send(of.0, TombstoneGcMessage::Held { round: of.1, held: false });
         }
         if let Some(entry) = cluster_view.place.metadata_service.by_id(keyspace) {
+            let mut agreed = BTreeSet::new();
             for key in &keys {
-                self.gc_markers.agree(&Target::new(entry.clone(), key).storage_key);
+                let storage_key = Target::new(entry.clone(), key).storage_key;
+                if self.gc_markers.agree(&storage_key) {
+                    agreed.insert(storage_key);
+                }
             }
+            // No replica has an older state any more, and none drops what replaced it before this node has
+            // replied. Only a read with replies from both before and after now could bring that state back.
+            self.actions.push(Action::RestartReads(agreed));
         }
         // If entries were lost, gossip delivers the missing ticks, and the coordinator repeats its request.
         let known = |(node, tick): &(NodeId, u64)| {

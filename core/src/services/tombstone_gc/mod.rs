@@ -105,6 +105,8 @@ pub(crate) enum Action {
     Tick(TickWaiter),
     /// Persist what is known about the members, with a write under this ticket.
     PersistMembers(Ticket),
+    /// Restart the reads and inspections of these storage keys that are still gathering replies.
+    RestartReads(BTreeSet<Bytes>),
     /// Remove or shorten the stored state of a key whose GC marker is closed.
     Close(Target, RoundId),
     /// Checkpoint a lattice: store the contributions of its dead actors again, under a new dot.

@@ -179,11 +179,6 @@ impl GcMarker {
         self.closed && self.fate == GcAction::Remove
     }
 
-    /// Returns whether all members have confirmed the key's removal, so that replicas may have removed it.
-    pub(super) fn may_be_reaped(&self) -> bool {
-        self.fate == GcAction::Remove && (self.closed || self.is_agreed)
-    }
-
     /// Returns the state of a reaped key while its marker exists: nothing is live, and everything is seen. A
     /// write that starts from this state covers what the marker covers.
     pub(crate) fn remains(&self) -> KeyState {

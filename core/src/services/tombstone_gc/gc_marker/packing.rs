@@ -22,7 +22,6 @@ const HAS_COVERS: u8 = 2;
 const HAS_SPENT: u8 = 4;
 const HAS_EARLIER: u8 = 8;
 const HAS_RETIREMENT: u8 = 16;
-const IS_AGREED: u8 = 32;
 
 impl GcMarker {
     /// Appends everything but the progress of the marker's round.
@@ -31,7 +30,6 @@ impl GcMarker {
         let mut flags = 0;
         for (flag, is_set) in [
             (IS_CLOSED, self.closed),
-            (IS_AGREED, self.is_agreed),
             (HAS_COVERS, self.covers != implied.covers),
             (HAS_SPENT, self.spent != implied.spent),
             (HAS_EARLIER, !self.earlier.is_empty()),
@@ -62,7 +60,6 @@ impl GcMarker {
         let retirement = Retirement::new(&state, &outline, &fate, flags & HAS_RETIREMENT != 0);
         let mut marker = GcMarker::new(OpId(0), state, outline, fate, None);
         (marker.retirement, marker.closed, marker.touched) = (retirement, flags & IS_CLOSED != 0, true);
-        marker.is_agreed = flags & IS_AGREED != 0;
         if flags & HAS_COVERS != 0 {
             marker.covers = codec::outline(&reader.bytes("covered state")?)?;
         }
@@ -80,7 +77,14 @@ impl GcMarker {
 
     /// Returns whether the markers differ only in the progress of their round.
     pub(crate) fn is_packed_form_of(&self, active: &GcMarker) -> bool {
-        *self == GcMarker { round: OpId(0), touched: true, is_withdrawn: false, ..active.clone() }
+        *self
+            == GcMarker {
+                round: OpId(0),
+                touched: true,
+                is_agreed: false,
+                is_withdrawn: false,
+                ..active.clone()
+            }
     }
 
     /// Returns the actors whose dots the marker covers.

@@ -123,27 +123,6 @@ fn dropping_an_unclosed_marker_restores_the_closed_one() {
 }
 
 #[test]
-fn a_new_round_revives_no_value() {
-    let states = states();
-    for (value, deleted) in [(&states[0], &states[1]), (&states[2], &states[3])] {
-        for (is_agreed, closed) in [(false, false), (true, false), (false, true)] {
-            let (mut markers, mut first) =
-                (GcMarkers::default(), marker(deleted, GcAction::Remove, closed, None));
-            first.is_agreed = is_agreed;
-            insert(&mut markers, 0, first);
-            let read = markers.filter_read(&key(0), value);
-            assert_eq!(read.is_some(), is_agreed || closed);
-            for age_ms in [0, ACTIVE_MS, 0] {
-                let next = marker(deleted, GcAction::Remove, false, markers.get(&key(0)).as_deref());
-                insert(&mut markers, 0, next);
-                markers.age(age_ms, &[], LIFETIME_MS);
-                assert_eq!(markers.filter_read(&key(0), value), read);
-            }
-        }
-    }
-}
-
-#[test]
 fn markers_age_only_while_their_scope_is_up() {
     let mut markers = GcMarkers::default();
     for (number, scope) in [(0, [1, 2]), (1, [1, 3])] {

@@ -53,20 +53,12 @@ struct MarkerEntry {
     unclosed: Option<Unclosed>,
 }
 
-/// What it takes to drop a marker that is not closed, and the markers that it replaced.
+/// What it takes to drop a marker that is not closed.
 struct Unclosed {
     keyspace: KeyspaceId,
     slot: Slot,
     /// The key's last closed marker, which then applies again.
     last_closed: Option<Box<GcMarker>>,
-    /// The last removal since then that was agreed, but whose `Close` has not arrived. Only reads need it.
-    last_agreed: Option<Box<GcMarker>>,
-}
-
-impl Unclosed {
-    fn replaced(&self) -> impl Iterator<Item = &GcMarker> {
-        self.last_agreed.as_deref().into_iter().chain(self.last_closed.as_deref())
-    }
 }
 
 /// A key of a `Confirm` request that has not been answered yet.
@@ -116,20 +108,6 @@ impl GcMarkers {
         match self.active.get(storage_key) {
             Some(active) => Some(Cow::Borrowed(&active.entry.gc_marker)),
             None => Some(Cow::Owned(self.packed.get(storage_key)?.gc_marker)),
-        }
-    }
-
-    /// Finds an agreed or closed marker among those that the key's unclosed marker has replaced.
-    pub(super) fn find_replaced(
-        &self,
-        storage_key: &Bytes,
-        is_wanted: impl Fn(&GcMarker) -> bool,
-    ) -> Option<GcMarker> {
-        let find =
-            |entry: &MarkerEntry| entry.unclosed.as_ref()?.replaced().find(|it| is_wanted(it)).cloned();
-        match self.active.get(storage_key) {
-            Some(active) => find(&active.entry),
-            None => find(&self.packed.get(storage_key)?),
         }
     }
 
@@ -189,19 +167,13 @@ impl GcMarkers {
             Some(active) => Some(active.entry),
             None => self.packed.remove(&storage_key),
         };
-        let (last_closed, last_agreed) = match older.map(|older| (older.gc_marker, older.unclosed)) {
-            None => (None, None),
-            Some((closed, None)) => (Some(Box::new(closed)), None),
-            Some((agreed, Some(unclosed))) if agreed.may_be_reaped() => {
-                (unclosed.last_closed, Some(Box::new(agreed)))
-            }
-            Some((_, Some(unclosed))) => (unclosed.last_closed, unclosed.last_agreed),
-        };
         let unclosed = (!gc_marker.closed).then(|| Unclosed {
             keyspace: storage_key::keyspace_of(&storage_key),
             slot: storage_key::slot_at(&storage_key),
-            last_closed,
-            last_agreed,
+            last_closed: older.and_then(|older| match older.unclosed {
+                Some(unclosed) => unclosed.last_closed,
+                None => Some(Box::new(older.gc_marker)),
+            }),
         });
         let entry = MarkerEntry { gc_marker, created: self.cohorts.add(scope), unclosed };
         self.active.insert(storage_key, ActiveEntry { entry, remaining_ms: active_ms });
@@ -235,11 +207,10 @@ impl GcMarkers {
         active.entry.gc_marker.round == round && !active.entry.gc_marker.is_withdrawn
     }
 
-    /// Records that all members have confirmed a key's state.
-    pub(super) fn agree(&mut self, storage_key: &Bytes) {
-        if let Some(gc_marker) = self.active_mut(storage_key) {
-            gc_marker.is_agreed = true;
-        }
+    /// Records that all members have confirmed a key's state. Returns whether that is new.
+    pub(super) fn agree(&mut self, storage_key: &Bytes) -> bool {
+        let Some(gc_marker) = self.active_mut(storage_key) else { return false };
+        !std::mem::replace(&mut gc_marker.is_agreed, true)
     }
 
     /// Withdraws this node's confirmation of a key's removal if `state` has gained a hidden version. Only the tombstone

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   row    the other 14 bytes of the hash │ length │ flags │ cohort │ time of creation │ compressed entry
-//!   entry  marker │ unless it is closed: keyspace, slot, the last agreed marker?, the last closed marker?
+//!   entry  marker │ unless it is closed: keyspace, slot, the last closed marker?
 //! ```
 
 use super::bucket::Bucket;
@@ -236,11 +236,11 @@ impl PackedMarkers {
 fn encode(entry: &MarkerEntry) -> BytesMut {
     let mut buffer = BytesMut::with_capacity(2 * entry.gc_marker.outline.head.len());
     entry.gc_marker.pack(&mut buffer);
-    if let Some(unclosed) = &entry.unclosed {
-        buffer.varint(u64::from(unclosed.keyspace.0));
-        buffer.put_u16(unclosed.slot.0);
-        for replaced in unclosed.replaced() {
-            replaced.pack(&mut buffer);
+    if let Some(Unclosed { keyspace, slot, last_closed }) = &entry.unclosed {
+        buffer.varint(u64::from(keyspace.0));
+        buffer.put_u16(slot.0);
+        if let Some(last_closed) = last_closed {
+            last_closed.pack(&mut buffer);
         }
     }
     buffer
@@ -252,16 +252,9 @@ fn decode(bytes: Bytes, created: Created) -> Result<MarkerEntry, Malformed> {
     if !entry.gc_marker.closed {
         let keyspace = KeyspaceId(reader.varint_u32("keyspace")?);
         let slot = Slot(u16::from_be_bytes(reader.array("slot")?));
-        let (mut last_closed, mut last_agreed) = (None, None);
-        while reader.remaining() > 0 {
-            let replaced = Box::new(GcMarker::unpack(&mut reader)?);
-            if replaced.closed {
-                last_closed = Some(replaced);
-            } else {
-                last_agreed = Some(replaced);
-            }
-        }
-        entry.unclosed = Some(Unclosed { keyspace, slot, last_closed, last_agreed });
+        let last_closed =
+            if reader.remaining() > 0 { Some(Box::new(GcMarker::unpack(&mut reader)?)) } else { None };
+        entry.unclosed = Some(Unclosed { keyspace, slot, last_closed });
     }
     Ok(entry)
 }
