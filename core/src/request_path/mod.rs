@@ -12,5 +12,6 @@ pub(crate) mod cluster_view;
 pub(crate) mod coordinator;
 pub(crate) mod origin;
 pub(crate) mod reads;
+mod recheck;
 pub(crate) mod replica;
 pub(crate) mod writes;

@@ -2,7 +2,7 @@
 //! a backup. They issue no dot and repair nothing, so any node can serve them.
 
 use super::{Coordinator, RETRY_AFTER_MS};
-use crate::base::id::{NodeId, OpId};
+use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::record::Record;
 use crate::cluster::view;
 use crate::model::catalog::Protocol;
@@ -12,20 +12,27 @@ use crate::model::version::{Context, KeyState, codec};
 use crate::protocol::message::{Message, ReadAnswer, Refusal};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::recheck::Recheck;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
 use std::collections::BTreeSet;
+
+const SILENT: &str = "did not answer in time";
 
 /// A request that waits for the replies of all reachable primaries, or for its deadline.
 pub(super) struct Gathering {
     admitted: Admitted,
     waiting: Vec<NodeId>,
     replies: Replies,
+    /// When it stops waiting.
+    ends_at: Millis,
 }
 
+/// Each primary's state, or why it is unknown.
+type Copies = Vec<(NodeId, Result<KeyState, String>)>;
+
 enum Replies {
-    /// Each primary's state, or why it is unknown.
-    Copies(Vec<(NodeId, Result<KeyState, String>)>),
+    Copies(Copies, Recheck<Copies>),
     /// The nodes that have stored the import.
     Stored(Vec<NodeId>),
 }
@@ -38,15 +45,38 @@ impl Coordinator {
         cluster_view: &ClusterView,
         admitted: Admitted,
     ) -> Result<(), Problem> {
+        self.ask_for_copies(ctx, cluster_view, admitted, Recheck::new(), &[])
+    }
+
+    /// Begins a round of an inspection, without the primaries that were `silent` in an earlier one.
+    fn ask_for_copies(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: Admitted,
+        recheck: Recheck<Copies>,
+        silent: &[NodeId],
+    ) -> Result<(), Problem> {
         let (target, primaries) = (&admitted.target, cluster_view.primaries(&admitted.target));
-        let waiting: Vec<NodeId> =
-            primaries.iter().copied().filter(|node| cluster_view.is_reachable(*node)).collect();
+        let waiting: Vec<NodeId> = primaries
+            .iter()
+            .copied()
+            .filter(|node| cluster_view.is_reachable(*node) && !silent.contains(node))
+            .collect();
         if waiting.is_empty() {
             return Err(Problem::NotEnoughReplicas { needed: 1, reachable: 0, rebuilding: 0 });
         }
-        let reason = |node| if waiting.contains(node) { "did not answer in time" } else { "is unreachable" };
-        let replies =
-            Replies::Copies(primaries.iter().map(|node| (*node, Err(reason(node).to_owned()))).collect());
+        let reason = |node| if cluster_view.is_reachable(node) { SILENT } else { "is unreachable" };
+        let replies = Replies::Copies(
+            primaries.iter().map(|node| (*node, Err(reason(*node).to_owned()))).collect(),
+            recheck,
+        );
+        let ends_at = if primaries.contains(&ctx.config.node) {
+            admitted.deadline
+        } else {
+            // A hung replica must leave time for another round.
+            ctx.now.after(admitted.deadline.since(ctx.now) / 2)
+        };
         let (op, keyspace, key) = (ctx.op(), target.entry.id, target.key.clone());
         let message = Message::Read {
             plan: ctx.plan,
@@ -58,7 +88,7 @@ impl Coordinator {
             is_local: false,
             is_durable: false,
         };
-        self.gather(ctx, op, &message, Gathering { admitted, waiting, replies });
+        self.gather(ctx, op, &message, Gathering { admitted, waiting, replies, ends_at });
         Ok(())
     }
 
@@ -100,13 +130,14 @@ impl Coordinator {
             primaries.iter().chain(others).copied().filter(|node| cluster_view.is_reachable(*node)).collect();
         let (op, keyspace, key) = (ctx.op(), target.entry.id, target.key.clone());
         let message = Message::Import { plan: ctx.plan, op, keyspace, key, record };
-        self.gather(ctx, op, &message, Gathering { admitted, waiting, replies: Replies::Stored(Vec::new()) });
+        let (replies, ends_at) = (Replies::Stored(Vec::new()), admitted.deadline);
+        self.gather(ctx, op, &message, Gathering { admitted, waiting, replies, ends_at });
         Ok(())
     }
 
     fn gather(&mut self, ctx: &mut StepContext, op: OpId, message: &Message, gathering: Gathering) {
         gathering.waiting.iter().for_each(|node| ctx.send(*node, message.clone()));
-        ctx.set_timer(gathering.admitted.deadline, Timer::AllCopies(op));
+        ctx.set_timer(gathering.ends_at, Timer::AllCopies(op));
         self.all_copies.insert(op, gathering);
     }
 
@@ -123,7 +154,8 @@ impl Coordinator {
         (op, from): (OpId, NodeId),
         answer: ReadAnswer,
     ) {
-        let Some(Gathering { admitted, replies: Replies::Copies(copies), .. }) = self.all_copies.get_mut(&op)
+        let Some(Gathering { admitted, replies: Replies::Copies(copies, _), .. }) =
+            self.all_copies.get_mut(&op)
         else {
             return;
         };
@@ -165,15 +197,49 @@ impl Coordinator {
         }
     }
 
-    /// Replies with what has been gathered so far.
+    /// Replies with what has been gathered so far, unless an inspection needs another round.
     pub(crate) fn end_gathering(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
-        let Some(Gathering { admitted, replies, .. }) = self.all_copies.remove(&op) else { return };
-        ctx.clear_timer(admitted.deadline, Timer::AllCopies(op));
+        let Some(Gathering { admitted, replies, ends_at, .. }) = self.all_copies.remove(&op) else { return };
+        ctx.clear_timer(ends_at, Timer::AllCopies(op));
+        let origin = admitted.origin;
         let outcome = match replies {
-            Replies::Copies(copies) => inspected(ctx, cluster_view, &admitted, copies),
+            Replies::Copies(copies, recheck) => {
+                match self.end_round(ctx, cluster_view, admitted, copies, recheck) {
+                    Ok(()) => return,
+                    Err(problem) => Outcome::Failed(problem),
+                }
+            }
             Replies::Stored(replicas) => imported(cluster_view, &admitted, replicas),
         };
+        origin.answer(ctx, cluster_view, outcome);
+    }
+
+    /// Answers an inspection, or asks again if its join is in doubt.
+    fn end_round(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: Admitted,
+        mut copies: Copies,
+        mut recheck: Recheck<Copies>,
+    ) -> Result<(), Problem> {
+        let mut states = copies.iter().filter_map(|(_, copy)| copy.as_ref().ok());
+        let Some(mut joined) = states.next().cloned() else {
+            return Err(Problem::NotEnoughReplicas { needed: 1, reachable: 0, rebuilding: 0 });
+        };
+        states.for_each(|state| drop(joined.sync(state)));
+        if copies.iter().all(|(node, _)| *node != ctx.config.node) {
+            let digests = Vec::from_iter(copies.iter().flat_map(|(_, copy)| copy).map(KeyState::digest));
+            let wall = cluster_view.membership.wall_time(ctx.now);
+            if recheck.must_repeat(&mut joined, &mut copies, &digests, wall)? {
+                copies.retain(|(_, copy)| copy.as_ref().is_err_and(|reason| reason == SILENT));
+                let silent = Vec::from_iter(copies.iter().map(|(node, _)| *node));
+                return self.ask_for_copies(ctx, cluster_view, admitted, recheck, &silent);
+            }
+        }
+        let outcome = inspected(ctx, cluster_view, &admitted, copies, joined);
         admitted.origin.answer(ctx, cluster_view, outcome);
+        Ok(())
     }
 
     /// Restarts the inspections of these storage keys.
@@ -184,11 +250,11 @@ impl Coordinator {
         objects: &BTreeSet<Bytes>,
     ) {
         let is_affected = |it: &Gathering| {
-            matches!(it.replies, Replies::Copies(_)) && objects.contains(&it.admitted.target.storage_key)
+            matches!(it.replies, Replies::Copies(..)) && objects.contains(&it.admitted.target.storage_key)
         };
         let affected: Vec<_> = self.all_copies.extract_if(.., |_, it| is_affected(it)).collect();
-        for (op, Gathering { admitted, .. }) in affected {
-            ctx.clear_timer(admitted.deadline, Timer::AllCopies(op));
+        for (op, Gathering { admitted, ends_at, .. }) in affected {
+            ctx.clear_timer(ends_at, Timer::AllCopies(op));
             let origin = admitted.origin;
             if let Err(problem) = self.inspect(ctx, cluster_view, admitted) {
                 origin.refuse(ctx, cluster_view, problem);
@@ -198,8 +264,8 @@ impl Coordinator {
 
     /// Fails these requests after a plan change, which invalidates their replies. Both are safe to repeat.
     pub(crate) fn abandon_gatherings(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
-        for (op, Gathering { admitted, .. }) in std::mem::take(&mut self.all_copies) {
-            ctx.clear_timer(admitted.deadline, Timer::AllCopies(op));
+        for (op, Gathering { admitted, ends_at, .. }) in std::mem::take(&mut self.all_copies) {
+            ctx.clear_timer(ends_at, Timer::AllCopies(op));
             admitted.origin.refuse(ctx, cluster_view, Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         }
     }
@@ -209,13 +275,9 @@ fn inspected(
     ctx: &StepContext,
     cluster_view: &ClusterView,
     Admitted { target, .. }: &Admitted,
-    copies: Vec<(NodeId, Result<KeyState, String>)>,
+    copies: Copies,
+    joined: KeyState,
 ) -> Outcome {
-    let mut states = copies.iter().filter_map(|(_, copy)| copy.as_ref().ok());
-    let Some(mut joined) = states.next().cloned() else {
-        return Outcome::Failed(Problem::NotEnoughReplicas { needed: 1, reachable: 0, rebuilding: 0 });
-    };
-    states.for_each(|state| drop(joined.sync(state)));
     let joined = cluster_view.gc_markers.filter_read(&target.storage_key, &joined).unwrap_or(joined);
     let viewed_at = cluster_view.membership.wall_time(ctx.now);
     let shown = target.if_ancestors(|| view::of_siblings(target, &joined.live_at(viewed_at)).shown());

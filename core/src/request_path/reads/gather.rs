@@ -7,7 +7,7 @@
 //! ```
 
 use super::latency::Latencies;
-use super::{Action, Awaits, Read, Reads, Task};
+use super::{Action, Awaits, Read, Reads, Task, quorum_of};
 use crate::base::id::{Dot, Millis, NodeId, OpId, Ticket};
 use crate::base::mutant::mutant;
 use crate::cluster::placement::Copies;
@@ -221,8 +221,26 @@ impl Reads {
                 return;
             }
         }
-        read.awaits = Awaits::View;
         read.viewed_at = cluster_view.membership.wall_time(ctx.now);
+        if read.may_miss_hold(cluster_view) {
+            let digests =
+                Vec::from_iter(read.quorum.replied().filter_map(|node| read.quorum.digest_of(node)));
+            let required = cluster_view.requirement(&read.target, read.need);
+            match read.recheck.must_repeat(&mut read.merged, &mut read.quorum, &digests, read.viewed_at) {
+                Ok(false) => {}
+                Ok(true) => {
+                    let Some(read) = self.reads.remove(&op) else { return };
+                    return self.restart(ctx, op, read, required);
+                }
+                Err(problem) => {
+                    // A write would use what its failed pre-read has found.
+                    read.quorum = quorum_of(ctx.config.node, required, read.quorum.tracker.is_sloppy());
+                    read.merged = KeyState::empty(read.merged.kind());
+                    return self.fail(ctx, op, problem);
+                }
+            }
+        }
+        read.awaits = Awaits::View;
         if let Some(left) = cluster_view.gc_markers.filter_read(&read.target.storage_key, &read.merged) {
             read.merged = left;
         }
@@ -235,6 +253,14 @@ impl Reads {
 }
 
 impl Read {
+    /// Returns whether the key may be collected without a `Hold` to this node.
+    fn may_miss_hold(&self, cluster_view: &ClusterView) -> bool {
+        let own = cluster_view.config.node;
+        self.is_orphaned
+            || !(self.quorum.primaries.contains(&own)
+                || cluster_view.replica_map(&self.target).is_in_scope(own, self.target.token))
+    }
+
     /// Returns the other replicas, best last. Reachable replicas rank above unreachable ones, local above
     /// remote, and fast above slow.
     fn order(&self, cluster_view: &ClusterView, latencies: &Latencies) -> Vec<NodeId> {

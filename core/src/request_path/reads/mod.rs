@@ -14,6 +14,8 @@ mod gather;
 mod latency;
 #[cfg(test)]
 mod reads_test;
+#[cfg(test)]
+mod recheck_test;
 mod repair;
 mod reply;
 #[cfg(test)]
@@ -33,6 +35,7 @@ use crate::protocol::event::Record;
 use crate::request_path::admitted::{Admitted, Goal, PreReadResult, Resolved};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
+use crate::request_path::recheck::Recheck;
 use crate::runtime::step::{Actions, Component, StepContext, Tasks, Timer};
 use flights::Flights;
 use latency::Latencies;
@@ -111,6 +114,7 @@ struct Read {
     /// Whether the request began under an earlier plan, and this node is no longer a primary of the key. Its own
     /// copy then does not count.
     is_orphaned: bool,
+    recheck: Recheck<ReadQuorum>,
     /// The join of all replies so far.
     merged: KeyState,
     /// The cache key of the plugin call in flight, if its result is cacheable.
@@ -170,6 +174,7 @@ impl Read {
             began_incomplete: false,
             need,
             is_orphaned,
+            recheck: Recheck::new(),
             call: None,
             viewed_at: cluster_view.membership.wall_time(ctx.now),
             deadline,
@@ -248,6 +253,7 @@ impl Reads {
         let gathering: Vec<_> = self.reads.extract_if(.., |_, read| is_gathering(read)).collect();
         for (op, mut read) in gathering {
             let required = cluster_view.requirement(&read.target, read.need);
+            read.recheck = Recheck::new();
             read.is_orphaned = !required.primaries.contains(&ctx.config.node);
             self.restart(ctx, op, read, required);
         }

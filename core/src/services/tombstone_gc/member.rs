@@ -350,7 +350,9 @@ impl TombstoneGc {
             }
             // No replica has an older state any more, and none drops what replaced it before this node has
             // replied. Only a read with replies from both before and after now could bring that state back.
-            self.actions.push(Action::RestartReads(agreed));
+            if !agreed.is_empty() {
+                self.actions.push(Action::RestartReads(agreed));
+            }
         }
         // If entries were lost, gossip delivers the missing ticks, and the coordinator repeats its request.
         let known = |(node, tick): &(NodeId, u64)| {

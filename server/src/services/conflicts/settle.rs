@@ -64,15 +64,6 @@ pub(super) async fn undo(
         } else if is_outdated && request.keep_later {
             let merged = keep_later::merge(keyspace, &entry, version, &found, request.force).await?;
             version = merged.map_err(|why| changed(keyspace, &found, &format!("{why}; nothing was done")))?;
-            // A garbage collection between two replies can show a replaced version, which the merge would store
-            // again. No later inspection can find that version.
-            let again = keyspace.inspect(write.key.clone()).await?;
-            if again.joined.digest() != found.joined.digest() {
-                if restarts.next().is_some() {
-                    continue;
-                }
-                return Err(changed(keyspace, &again, "the key keeps changing; nothing was done"));
-            }
         } else if is_outdated && !request.force {
             return Err(changed(
                 keyspace,
