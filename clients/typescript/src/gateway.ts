@@ -1,0 +1,59 @@
+// What the adapters for all collaboration libraries share: their options, and the checks of them.
+
+import { InvalidArgument } from "./errors.js";
+import { Keyspace } from "./keyspace.js";
+
+export interface GatewayOptions {
+  /** The keyspace that stores each document under its name. */
+  documents: Keyspace;
+  /** An `lww` keyspace, through which gateways exchange presence and unsaved edits. */
+  relay: Keyspace;
+  /** Gets each error that retrying will not cure, with the name of its document. Default: `console.error`. */
+  onError?: (error: Error, document: string) => void;
+}
+
+export class Gateway {
+  readonly documents: Keyspace;
+  readonly relay: Keyspace;
+  readonly #onError: NonNullable<GatewayOptions["onError"]>;
+  #relayCheck: Promise<void> | undefined;
+
+  constructor(options: GatewayOptions) {
+    for (const name of ["documents", "relay"] as const) {
+      if (!(options?.[name] instanceof Keyspace)) {
+        throw new InvalidArgument(`the option \`${name}\` must be a keyspace, as \`Client.keyspace\` returns it`);
+      }
+    }
+    // Fallback replicas hold nothing, so a sloppy read could show a stored document as empty.
+    this.documents = options.documents.with({ strict: options.documents.options({}).strict ?? true });
+    this.relay = options.relay;
+    this.#onError = options.onError ?? log;
+  }
+
+  /** Fails unless `relay` is an `lww` keyspace. Only a success is remembered. */
+  async checkRelay(): Promise<void> {
+    try {
+      await (this.#relayCheck ??= requireLww(this.relay));
+    } catch (error) {
+      this.#relayCheck = undefined;
+      throw error;
+    }
+  }
+
+  /** Passes an error to the application. A handler that fails does not end the process. */
+  report(error: unknown, document: string): void {
+    Promise.resolve()
+      .then(() => this.#onError(error as Error, document))
+      .catch((failure: unknown) => log(failure, document));
+  }
+}
+
+async function requireLww(relay: Keyspace): Promise<void> {
+  const policy = await relay.policy();
+  if (policy === "lww") return;
+  throw new InvalidArgument(`the relay keyspace ${relay.name} has the policy ${policy}, but needs lww`);
+}
+
+function log(error: unknown, document: string): void {
+  console.error("merganser: document %j:", document, error);
+}
