@@ -1,0 +1,174 @@
+// A Yjs document that a gateway has open. The room loads it, paces its saves, and connects it to the relay.
+
+import type { Awareness } from "y-protocols/awareness";
+import { type Disconnect, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
+import { Closed, Overloaded, Uncertain } from "./errors.js";
+import { Gateway } from "./gateway.js";
+import { Relayed, RoomRelay } from "./room-relay.js";
+import { YjsRemote } from "./yjs.js";
+
+/** A save costs the nodes as much as the document is large, however small the edit. */
+const SAVE_MS = 2000;
+/** After this time without a relayed edit, the room saves those that their gateway has not. */
+const ADOPT_MS = 2 * SAVE_MS;
+/** Shorter than the 30 seconds after which providers leave a silent server. */
+const LOAD_MS = 20_000;
+const FLUSH_MS = 10_000;
+const ROOMS_MAX = 10_000;
+
+/** A gateway with its rooms. */
+export class Rooms extends Gateway {
+  readonly #open = new Set<Room>();
+  #isClosed = false;
+
+  /** Returns a room for the document of `awareness`. It lasts until the document is destroyed, or `onEnd` is called. */
+  open(name: string, awareness: Awareness, onEnd: (why: Disconnect) => void): Room {
+    if (this.#isClosed) throw new Closed("the gateway is closed");
+    if (this.#open.size >= ROOMS_MAX) throw new Overloaded(`the gateway has ${ROOMS_MAX} documents open`);
+    const room = new Room(this, name, awareness, onEnd);
+    this.#open.add(room);
+    awareness.doc.on("destroy", () => void room.close().then(() => this.#open.delete(room)));
+    return room;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.#open].map((room) => room.close()));
+  }
+}
+
+export class Room {
+  readonly #gateway: Gateway;
+  readonly #name: string;
+  readonly #awareness: Awareness;
+  readonly #onEnd: (why: Disconnect) => void;
+  readonly #remote: YjsRemote;
+  #relay: RoomRelay | undefined;
+  #adoption: NodeJS.Timeout | undefined;
+  #isHurrying = false;
+  #end: Disconnect | undefined;
+  #closing: Promise<void> | undefined;
+
+  // Saves are numbered, so that any number of edits wait with one promise.
+  #requested = 0;
+  #started = 0;
+  #completed = 0;
+  /** Each gets the number of every completed save. */
+  readonly saveListeners = new Set<(save: number) => void>();
+
+  constructor(gateway: Gateway, name: string, awareness: Awareness, onEnd: (why: Disconnect) => void) {
+    this.#gateway = gateway;
+    this.#name = name;
+    this.#awareness = awareness;
+    this.#onEnd = onEnd;
+    this.#remote = new YjsRemote(gateway.documents, name, awareness.doc, {
+      batchMs: SAVE_MS,
+      isRelayed: (origin) => origin instanceof Relayed,
+      onRemoved: () => void this.close(REMOVED),
+      onError: (error) => {
+        gateway.report(error, name);
+        if (this.#remote.status === "closed") void this.close(UNAVAILABLE);
+      },
+    });
+  }
+
+  /** Why the room takes no more edits, if it does not. */
+  get end(): Disconnect | undefined {
+    return this.#end;
+  }
+
+  /** Waits for the stored document. No client may sync before that. A failure is reported, and closes the room. */
+  async load(): Promise<void> {
+    try {
+      await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkRelay()]);
+      if (this.#end) throw new Closed("the document was closed while it loaded");
+    } catch (error) {
+      if (!this.#end) this.#gateway.report(error, this.#name);
+      void this.close(UNAVAILABLE);
+      throw error;
+    }
+    this.#relay = new RoomRelay(this.#gateway, this.#name, this.#awareness);
+    this.#awareness.doc.on("update", this.#onUpdate);
+  }
+
+  /** Throws unless the cluster could store this update. Once applied, it could not be taken back. */
+  check(update: Uint8Array): void {
+    this.#remote.check(update);
+  }
+
+  /** Returns the number of a save that will cover all that the document holds now, including relayed edits. */
+  requestSave(): number {
+    const isIdle = this.#requested === this.#completed;
+    this.#requested = this.#started + 1;
+    if (isIdle) queueMicrotask(() => void this.#save());
+    return this.#requested;
+  }
+
+  /** Saves at once, and waits until that is done or the room has ended. `mayGiveUp` is asked after each timeout. */
+  async flush(mayGiveUp: () => boolean = () => false): Promise<void> {
+    while (!this.#end) {
+      try {
+        return await this.#remote.flush({ timeoutMs: FLUSH_MS });
+      } catch (error) {
+        this.#endIfRefused(error);
+        if (mayGiveUp()) return;
+      }
+    }
+  }
+
+  /** Disconnects the clients, and makes a last attempt to save. A failure is reported, not thrown. */
+  async close(why = SHUTDOWN): Promise<void> {
+    if (!this.#end) {
+      this.#end = why;
+      clearTimeout(this.#adoption);
+      this.#awareness.doc.off("update", this.#onUpdate);
+      this.#closing = this.#release();
+      this.#onEnd(why);
+    }
+    await this.#closing;
+  }
+
+  async #release(): Promise<void> {
+    try {
+      await this.#remote.close({ timeoutMs: FLUSH_MS });
+    } catch (error) {
+      // The remote has reported the others.
+      if (error instanceof Uncertain) this.#gateway.report(error, this.#name);
+    }
+    await this.#relay?.close();
+  }
+
+  readonly #onUpdate = (update: Uint8Array, origin: unknown): void => {
+    if (origin === this.#remote) return;
+    if (origin instanceof Relayed) {
+      clearTimeout(this.#adoption);
+      this.#adoption = setTimeout(() => this.requestSave(), ADOPT_MS);
+      return;
+    }
+    const isRelayed = this.#relay?.add(update, this.requestSave());
+    if (isRelayed || !this.#relay?.hasPeers || this.#isHurrying) return;
+    // The other gateways can get this edit only from the stored document.
+    this.#isHurrying = true;
+    void this.flush().then(() => (this.#isHurrying = false));
+  };
+
+  async #save(): Promise<void> {
+    while (this.#completed < this.#requested && !this.#end) {
+      this.#started = this.#requested;
+      try {
+        await this.#remote.saved();
+      } catch (error) {
+        this.#endIfRefused(error);
+        continue;
+      }
+      this.#completed = this.#started;
+      this.#relay?.forget(this.#completed);
+      for (const listener of this.saveListeners) listener(this.#completed);
+    }
+  }
+
+  /** Clients must not go on editing a document that is not saved. They reconnect, and their edits are checked anew. */
+  #endIfRefused(error: unknown): void {
+    if (!(error instanceof Uncertain)) void this.close(UNAVAILABLE);
+  }
+}
