@@ -38,6 +38,11 @@ export class Keyspace {
     return new Conflicts(this.#store);
   }
 
+  /** @internal */
+  get store(): Store {
+    return this.#store;
+  }
+
   /** @internal Fills in this handle's defaults. */
   options(given: option.PutOptions | undefined): option.PutOptions {
     return this.#store.options(given);

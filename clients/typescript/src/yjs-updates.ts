@@ -1,197 +1,155 @@
-// Finds what a `Y.Doc` has and the cluster lacks, and encodes it as updates that each fit one request.
+// Finds what a `Y.Doc` has and the cluster lacks.
 
-import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as Y from "yjs";
-import { checkSize, VALUE_BYTES_MAX } from "./input.js";
+import { IdSet } from "./yjs-ids.js";
+import {
+  byClient,
+  decode,
+  type Decoded,
+  deletionParts,
+  type Part,
+  referencesOf,
+  sizeOf,
+  type Struct,
+  structParts,
+} from "./yjs-parts.js";
 
-/** The largest operation. A larger update must be sent as a put. */
-export const OPERATION_BYTES_MAX = 64 << 10;
-/** The size to which the `yjs` plugin lets operations grow a document. */
-const DOCUMENT_BYTES_MAX = 2_000_000;
-/** The most that an update needs for one part besides its bytes: counts, a client id and a clock. */
-const HEADER_BYTES = 24;
-
-interface Range {
-  clock: number;
-  len: number;
-}
-
-/** One encoded struct, or one encoded range of deleted clocks. */
-interface Part {
-  isDeletion: boolean;
-  client: number;
-  clock: number;
-  bytes: Uint8Array;
-}
+/** The most clients whose edits are tried separately after a refusal. */
+const SEPARATE_CLIENTS_MAX = 64;
 
 /** The edits that the cluster is known to have. */
 export class Stored {
-  /** The state vector: for each client, the first clock that the cluster lacks. */
-  readonly clocks = new Map<number, number>();
-  /** For each client, the deleted ranges, sorted and disjoint. */
-  readonly deletions = new Map<number, Range[]>();
+  readonly structs = new IdSet();
+  readonly deletions = new IdSet();
+  /** The contents of deleted shared types, of which the cluster keeps not even the places. */
+  readonly collected = new IdSet();
   /** An upper estimate of the document's size in the cluster. */
   bytes = 0;
 
-  add(update: Uint8Array): void {
-    const { structs, ds } = Y.decodeUpdate(update);
+  get isEmpty(): boolean {
+    return this.structs.clients.size === 0 && this.deletions.clients.size === 0;
+  }
+
+  add({ structs, ds }: Decoded): void {
     for (const struct of structs) {
       const { client, clock } = struct.id;
-      const next = this.clocks.get(client) ?? 0;
-      const isGap = !(struct instanceof Y.Item || struct instanceof Y.GC);
-      if (!isGap && clock <= next) this.clocks.set(client, Math.max(next, clock + struct.length));
+      this.structs.add(client, clock, struct.length);
+      if (struct instanceof Y.GC) this.collected.add(client, clock, struct.length);
     }
-    for (const [client, ranges] of ds.clients) {
-      const known = this.deletions.get(client) ?? [];
-      const all = [...known, ...subtract(ranges, known)];
-      all.sort((a, b) => a.clock - b.clock);
-      this.deletions.set(client, all);
-    }
-    this.bytes += update.length;
+    this.deletions.addAll(ds);
   }
+
+  /** Returns the parts of an update that are not stored. */
+  missing({ structs, ds }: Decoded): Part[] {
+    return [...structParts(structs, this.structs), ...deletionParts(ds, this.deletions)];
+  }
+}
+
+export interface Edits {
+  structs: Part[];
+  /** Deletions, and the structs that replace the stored contents of deleted shared types. */
+  removals: Part[];
+}
+
+/** Returns all that the cluster lacks, including the updates that Yjs holds back until a dependency arrives. */
+export function missingEdits(doc: Y.Doc, stored: Stored): Edits {
+  const { pendingStructs, pendingDs } = doc.store;
+  let structs = structParts(unstoredStructs(doc, stored), stored.structs);
+  if (pendingStructs) {
+    const waiting = decode(pendingStructs.update, Y.decodeUpdateV2).structs;
+    structs = structs.concat(structParts(waiting, new IdSet(stored.structs, idsOf(doc))));
+  }
+  const { ds } = Y.snapshot(doc);
+  const deleted = pendingDs ? new IdSet(ds, Y.decodeUpdateV2(pendingDs).ds) : ds;
+  const deletions = deletionParts(deleted, stored.deletions);
+  if (structs.length === 0 && deletions.length === 0) return { structs, removals: [] };
+
+  // The plugin does not know which items a deleted type contained, and would keep their history for good.
+  const known = new IdSet(stored.collected);
+  for (const { client, clock, len } of structs) known.add(client, clock, len);
+  return { structs, removals: [...deletions, ...structParts(collectedStructs(doc), known)] };
+}
+
+/** Returns the ids that a document has applied. */
+export function idsOf(doc: Y.Doc, clients: Iterable<number> = doc.store.clients.keys()): IdSet {
+  const ids = new IdSet();
+  for (const client of clients) ids.add(client, 0, Y.getState(doc.store, client));
+  return ids;
+}
+
+function* unstoredStructs(doc: Y.Doc, stored: Stored): Generator<Struct> {
+  for (const [client, structs] of doc.store.clients) {
+    const from = stored.structs.nextClock(client);
+    if (from < Y.getState(doc.store, client)) yield* structs.slice(Y.findIndexSS(structs, from));
+  }
+}
+
+function* collectedStructs(doc: Y.Doc): Generator<Struct> {
+  for (const structs of doc.store.clients.values()) yield* structs.filter((struct) => struct instanceof Y.GC);
 }
 
 /**
- * Returns the updates that bring the cluster up to date, in the order in which to send them. Each fits an operation,
- * unless it holds a single value that does not. Throws `TooLarge` if only some of them could be stored.
+ * Separates the edits of different clients, so that a refusal of one does not hold back the others. Yjs does not record
+ * who deleted something, but a deletion must not be stored without the content that replaces it.
  */
-export function missingUpdates(doc: Y.Doc, stored: Stored): Uint8Array[] {
-  const structs = missingStructs(doc, stored);
-  const deletions = missingDeletions(doc, stored);
-  const updates = pack([...structs, ...deletions]);
-  const fitsOneOperation = updates.length === 1 && updates[0].length <= OPERATION_BYTES_MAX;
-  if (fitsOneOperation || structs.length === 0) return updates;
+export class Authors {
+  /** Deletions by the client that made them, or under `undefined` if an update held nothing else. */
+  readonly #deletions = new Map<number | undefined, IdSet>();
 
-  for (const update of updates) checkSize("a single value of the Yjs document", update.length, VALUE_BYTES_MAX);
-  if (stored.bytes + sizeOf(structs) <= DOCUMENT_BYTES_MAX) return updates;
-  const nothing = new Stored();
-  const size = sizeOf(missingStructs(doc, nothing)) + sizeOf(missingDeletions(doc, nothing));
-  checkSize("the Yjs document", size, DOCUMENT_BYTES_MAX);
-  // Deletions usually come last, so that an interrupted upload loses nothing. Here they have to make room.
-  return [...pack(deletions), ...pack(structs)];
-}
+  record({ doc, local, deleteSet, beforeState, afterState }: Y.Transaction): void {
+    if (deleteSet.clients.size === 0) return;
+    const authors = new Set(local ? [doc.clientID] : []);
+    for (const [client, clock] of afterState) {
+      if (clock !== beforeState.get(client)) authors.add(client);
+    }
+    if (authors.size > 1) return;
+    const author = [...authors].at(0);
+    const own = this.#deletions.get(author) ?? new IdSet();
+    own.addAll(deleteSet);
+    this.#deletions.set(author, own);
+  }
 
-function sizeOf(parts: Part[]): number {
-  return parts.reduce((sum, part) => sum + part.bytes.length, 0);
-}
+  clear(): void {
+    this.#deletions.clear();
+  }
 
-function missingStructs(doc: Y.Doc, stored: Stored): Part[] {
-  const parts: Part[] = [];
-  for (const [client, structs] of doc.store.clients) {
-    const from = stored.clocks.get(client) ?? 0;
-    if (from >= Y.getState(doc.store, client)) continue;
-    for (const struct of structs.slice(Y.findIndexSS(structs, from))) {
-      const offset = Math.max(0, from - struct.id.clock);
-      if (struct instanceof Y.Item) {
-        // An `UndoManager` keeps deleted content, which may be the very content that the cluster has refused.
-        const content = struct.deleted && doc.gc ? new Y.ContentDeleted(struct.length) : struct.content;
-        addItem(parts, struct, content, offset, struct.length);
-      } else {
-        parts.push(structPart(struct, offset));
+  /** Returns the parts of `edits` that can be stored alone, smallest first: a client's, with those that they need. */
+  separate(edits: Edits, stored: Stored): Edits[] {
+    const structs = byClient(edits.structs);
+    const needs = new Map([...structs].map(([client, parts]) => [client, neededClients(parts, stored)]));
+    const sizes = [...structs].map(([client, parts]) => ({ client, size: sizeOf(parts) }));
+    sizes.sort((a, b) => a.size - b.size);
+
+    const onlyDeleting = [...this.#deletions.keys()].filter((author) => author === undefined || !structs.has(author));
+    const groups: Edits[] = [{ structs: [], removals: this.#deletedBy(onlyDeleting, stored) }];
+    for (const { client } of sizes.slice(0, SEPARATE_CLIENTS_MAX)) {
+      const clients = new Set([client]);
+      for (const member of clients) {
+        for (const needed of needs.get(member) ?? []) if (structs.has(needed)) clients.add(needed);
       }
+      // All of them together have just been refused.
+      if (clients.size === structs.size) continue;
+      const own = [...clients].flatMap((member) => structs.get(member) ?? []);
+      groups.push({ structs: own, removals: this.#deletedBy([...clients], stored) });
     }
+    return groups;
   }
-  return parts;
-}
 
-/** Adds the clocks of an item between two offsets, halved until each part fits an operation or is a single value. */
-function addItem(parts: Part[], item: Y.Item, content: Y.Item["content"], from: number, to: number): void {
-  const { client, clock } = item.id;
-  const id = Y.createID(client, clock + from);
-  const origin = from > 0 ? Y.createID(client, clock + from - 1) : item.origin;
-  let slice = content;
-  if (to - from < item.length) {
-    slice = from > 0 ? content.copy().splice(from) : content.copy();
-    slice.splice(to - from);
-  }
-  const part = structPart(new Y.Item(id, null, origin, null, item.rightOrigin, item.parent, item.parentSub, slice), 0);
-
-  let middle = from + Math.floor((to - from) / 2);
-  const cutsSurrogatePair = content instanceof Y.ContentString && /[\udc00-\udfff]/.test(content.str[middle]);
-  if (cutsSurrogatePair) middle--;
-  if (part.bytes.length + HEADER_BYTES <= OPERATION_BYTES_MAX || middle <= from) {
-    parts.push(part);
-  } else {
-    addItem(parts, item, content, from, middle);
-    addItem(parts, item, content, middle, to);
+  #deletedBy(authors: (number | undefined)[], stored: Stored): Part[] {
+    const deleted = new IdSet(...authors.flatMap((author) => this.#deletions.get(author) ?? []));
+    return deletionParts(deleted, stored.deletions);
   }
 }
 
-function structPart(struct: Y.Item | Y.GC, offset: number): Part {
-  const encoder = new Y.UpdateEncoderV1();
-  struct.write(encoder, offset);
-  return {
-    isDeletion: false,
-    client: struct.id.client,
-    clock: struct.id.clock + offset,
-    bytes: encoder.toUint8Array(),
-  };
-}
-
-function missingDeletions(doc: Y.Doc, stored: Stored): Part[] {
-  const parts: Part[] = [];
-  for (const [client, ranges] of Y.snapshot(doc).ds.clients) {
-    for (const { clock, len } of subtract(ranges, stored.deletions.get(client) ?? [])) {
-      parts.push({ isDeletion: true, client, clock, bytes: new BinaryWriter().uint64(clock).uint64(len).finish() });
-    }
+/** Returns the clients on whose unstored edits these parts depend. */
+function neededClients(parts: Part[], stored: Stored): Set<number> {
+  const clients = new Set<number>();
+  for (const { struct } of parts) {
+    if (!(struct instanceof Y.Item)) continue;
+    const ids = referencesOf(struct);
+    // An overwritten value of a map is sent as deleted, which would empty its key without the next value.
+    if (struct.parentSub !== null && struct.right) ids.push(struct.right.id);
+    for (const { client, clock } of ids) if (!stored.structs.has(client, clock)) clients.add(client);
   }
-  return parts;
-}
-
-/** Returns the clocks of `ranges` that are not in `known`. Both are sorted. */
-function subtract(ranges: Range[], known: Range[]): Range[] {
-  const rest: Range[] = [];
-  let index = 0;
-  // The clocks before this one are known, or have been added to the result.
-  let clock = 0;
-  for (const range of ranges) {
-    const end = range.clock + range.len;
-    clock = Math.max(clock, range.clock);
-    for (; index < known.length && known[index].clock < end; index++) {
-      const next = known[index];
-      if (clock < next.clock) rest.push({ clock, len: next.clock - clock });
-      clock = Math.max(clock, next.clock + next.len);
-    }
-    if (clock < end) rest.push({ clock, len: end - clock });
-  }
-  return rest;
-}
-
-/** Fills as few updates as the size of an operation allows. */
-function pack(parts: Part[]): Uint8Array[] {
-  const groups: Part[][] = [];
-  let size = Infinity;
-  for (const part of parts) {
-    const partSize = part.bytes.length + HEADER_BYTES;
-    if (size + partSize > OPERATION_BYTES_MAX) {
-      groups.push([]);
-      size = 0;
-    }
-    groups[groups.length - 1].push(part);
-    size += partSize;
-  }
-  return groups.map(encodeUpdate);
-}
-
-/** Writes the update format v1, whose numbers are the varints of Protocol Buffers. */
-function encodeUpdate(parts: Part[]): Uint8Array {
-  const structs = new Map<number, Part[]>();
-  const deletions = new Map<number, Part[]>();
-  for (const part of parts) {
-    const byClient = part.isDeletion ? deletions : structs;
-    const own = byClient.get(part.client) ?? [];
-    own.push(part);
-    byClient.set(part.client, own);
-  }
-  const writer = new BinaryWriter().uint32(structs.size);
-  for (const [client, own] of structs) {
-    writer.uint32(own.length).uint64(client).uint64(own[0].clock);
-    for (const part of own) writer.raw(part.bytes);
-  }
-  writer.uint32(deletions.size);
-  for (const [client, own] of deletions) {
-    writer.uint64(client).uint32(own.length);
-    for (const part of own) writer.raw(part.bytes);
-  }
-  return writer.finish();
+  return clients;
 }

@@ -1,20 +1,36 @@
 // Keeps a document of the `yjs` package in sync with a key of a keyspace whose policy is `yjs`.
 //
-// One loop watches the key and applies each state to the document. Another sends what the document has beyond the
+// One loop watches the key and applies each change to the document. Another sends what the document has beyond the
 // latest state. There is no queue of edits: the document is the queue, so it may be offline for any time.
 
 import * as Y from "yjs";
 import { abortError, wait } from "./abort.js";
-import type { Entry } from "./entry.js";
-import { Closed, InvalidArgument, InvalidValue, MerganserError, Unavailable, Uncertain, Unresolved } from "./errors.js";
+import {
+  Closed,
+  InvalidArgument,
+  InvalidValue,
+  MerganserError,
+  TooLarge,
+  Unavailable,
+  Uncertain,
+  Unresolved,
+} from "./errors.js";
 import { type Key, timeout, toKey, wholeNumber } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
 import { isRetryable } from "./retry.js";
-import { missingUpdates, OPERATION_BYTES_MAX, Stored } from "./yjs-updates.js";
+import { decode, encodeUpdate, OPERATION_BYTES_MAX, sizeOf } from "./yjs-parts.js";
+import { Capacity, growthOf, measure, updatesFor } from "./yjs-size.js";
+import { Authors, missingEdits, Stored } from "./yjs-updates.js";
+import { validate } from "./yjs-validate.js";
+import { DocumentWatch, type State } from "./yjs-watch.js";
+
+export { copyContent } from "./yjs-copy.js";
 
 const BATCH_MS = 50;
 const BATCH_MS_MAX = 3_600_000;
 const WAIT_MS = 30_000;
+/** A document that is edited without a pause must not keep `close` from returning. */
+const CLOSING_FLUSHES_MAX = 4;
 const PAUSE_MS = 100;
 const PAUSE_MAX_MS = 5000;
 
@@ -33,6 +49,16 @@ export interface YjsRemoteOptions {
   batchMs?: number;
   /** Never writes. A user without the right to write needs this, because Yjs also edits a document to tidy it. */
   readOnly?: boolean;
+  /**
+   * Selects, by their origin, the updates that their sender stores. They start no write, and `isSaved` and `close` ignore
+   * them. Any write includes those that are still missing, because other edits may depend on them.
+   */
+  isRelayed?: (origin: unknown) => boolean;
+  /**
+   * If the key is deleted or expires, the remote closes without saving, and calls this. Without this option, it stores
+   * the document again.
+   */
+  onRemoved?: () => void;
 }
 
 export interface YjsWaitOptions {
@@ -49,13 +75,20 @@ export class YjsRemote {
   readonly #options: YjsRemoteOptions;
   readonly #batchMs: number;
   readonly #stop = new AbortController();
+  readonly #authors = new Authors();
+  readonly #capacity: Capacity;
 
   #stored = new Stored();
+  /** A write whose outcome is unknown. The watch may deliver it although only one replica has it. */
+  #uncertain: Uint8Array | undefined;
+  /** The updates that waited for a dependency after the latest transaction. */
+  #waiting: Uint8Array[];
+  #isRemoved = false;
   #isLoaded = false;
   /** Whether the document may have something that the cluster lacks. */
   #isDue = false;
 
-  // Each local edit and each flush takes the next number. A round of sending covers all numbers before it.
+  // Each edit, flush and loss in the cluster takes the next number. A round of sending covers all numbers before it.
   #lastNumber = 0;
   #lastEdit = 0;
   #lastFlush = 0;
@@ -89,9 +122,15 @@ export class YjsRemote {
     this.#key = [parts.key, parts.sortKey];
     this.#options = { ...options };
     this.#batchMs = wholeNumber("batchMs", options.batchMs ?? BATCH_MS, 0, BATCH_MS_MAX);
-    if (doc.store.clients.size > 0) this.#lastEdit = ++this.#lastNumber;
+    this.#capacity = new Capacity(doc);
+    this.#waiting = waitingUpdates(doc);
+    if (doc.store.clients.size > 0 || this.#waiting.length > 0) {
+      this.#lastEdit = ++this.#lastNumber;
+      this.#isDue = true;
+    }
 
     doc.on("update", this.#onUpdate);
+    doc.on("afterTransaction", this.#onTransaction);
     doc.on("destroy", this.#onDestroy);
     void this.#receive();
     if (!options.readOnly) void this.#send();
@@ -123,13 +162,33 @@ export class YjsRemote {
    * After a timeout or an abort the error is `Uncertain`, and syncing goes on; call `flush` to wait again.
    */
   async flush(options: YjsWaitOptions = {}): Promise<void> {
-    const { timeoutMs = WAIT_MS, signal } = options;
+    this.#lastFlush = ++this.#lastNumber;
+    this.#notify();
+    await this.#acknowledgement(this.#lastFlush, options);
+  }
+
+  /** Waits until all that the document holds now is stored. It is like `flush`, but keeps the pace of `batchMs`. */
+  async saved(options: YjsWaitOptions = {}): Promise<void> {
+    // An earlier refusal is no answer, because there may be room by now.
+    if (this.#refusal) this.#lastNumber++;
+    await this.#acknowledgement(this.#lastNumber, options);
+  }
+
+  /**
+   * Throws `TooLarge` or `InvalidValue` if an update could not be stored. A server calls this right before it applies a
+   * user's update to a shared document, from which it could not be removed again.
+   */
+  check(update: Uint8Array): void {
+    const { structs, deleted } = validate(this.doc, update);
+    this.#capacity.admit(structs, deleted);
+  }
+
+  async #acknowledgement(number: number, { timeoutMs = WAIT_MS, signal }: YjsWaitOptions): Promise<void> {
     timeout("timeoutMs", timeoutMs);
     if (this.#options.readOnly) throw new InvalidArgument("a read-only remote sends no edits");
-    const number = ++this.#lastNumber;
-    this.#lastFlush = number;
-    this.#isDue = true;
-    this.#notify();
+    // A closed remote does not see edits.
+    if (this.#end) throw this.#end;
+    if (this.#acknowledged < number) this.#setDue();
 
     const refusal = () => (this.#refusal && this.#refusal.number >= number ? this.#refusal.error : undefined);
     await this.#until(() => this.#acknowledged >= number || refusal() !== undefined, timeoutMs, signal);
@@ -138,21 +197,49 @@ export class YjsRemote {
     throw refusal() ?? this.#end ?? new Uncertain("the cluster has not acknowledged the edits yet", { cause });
   }
 
-  /** Flushes unsaved edits and stops syncing. If the flush fails, it stops too, and throws that error. */
-  async close(options?: YjsWaitOptions): Promise<void> {
+  /** Flushes unsaved edits, also those made meanwhile, and stops syncing. If that fails, it stops too, and throws. */
+  async close(options: YjsWaitOptions = {}): Promise<void> {
     try {
-      if (!this.isSaved && !this.#options.readOnly) await this.flush(options);
+      let { timeoutMs = WAIT_MS } = options;
+      const deadline = performance.now() + timeoutMs;
+      for (let round = 0; round < CLOSING_FLUSHES_MAX; round++) {
+        if (this.isSaved || this.#options.readOnly || this.#isRemoved) break;
+        await this.flush({ ...options, timeoutMs });
+        timeoutMs = Math.max(1, Math.ceil(deadline - performance.now()));
+      }
     } finally {
       this.#finish(new Closed("the Yjs remote is closed"));
     }
   }
 
-  readonly #onUpdate = (_: Uint8Array, origin: unknown): void => {
+  readonly #onUpdate = (update: Uint8Array, _origin: unknown, _doc: Y.Doc, transaction: Y.Transaction): void => {
+    this.#capacity.record(update, transaction.deleteSet);
+    this.#countEdit(transaction.origin);
+  };
+
+  /** Runs before any listener for updates, which may call `saved`, and also for an update that has to wait. */
+  readonly #onTransaction = (transaction: Y.Transaction): void => {
+    const waiting = waitingUpdates(this.doc);
+    const isWaiting = waiting.some((update) => !this.#waiting.some((old) => Buffer.compare(old, update) === 0));
+    this.#waiting = waiting;
+    if (transaction.origin === this) return;
+    if (!isWaiting) this.#authors.record(transaction);
+    if (isWaiting || transaction.changed.size > 0) this.#countEdit(transaction.origin);
+  };
+
+  #countEdit(origin: unknown): void {
     if (origin === this) return;
-    this.#lastEdit = ++this.#lastNumber;
+    this.#lastNumber++;
+    if (this.#options.isRelayed?.(origin)) return;
+    this.#lastEdit = this.#lastNumber;
+    this.#setDue();
+  }
+
+  #setDue(): void {
+    if (this.#isDue) return;
     this.#isDue = true;
     this.#notify();
-  };
+  }
 
   readonly #onDestroy = (): void => {
     this.close().catch((error: unknown) => {
@@ -163,25 +250,20 @@ export class YjsRemote {
 
   async #receive(): Promise<void> {
     const { signal } = this.#stop;
+    const watch = new DocumentWatch(this.#keyspace.store, toKey(this.#key), signal);
     for (let failures = 0; !this.#end; failures++) {
       try {
         await this.#checkPolicy();
-        let isMissing = false;
-        for await (const event of this.#keyspace.watch(this.#key, { signal })) {
+        watch.restart();
+        while (!signal.aborted) {
+          const polled = await watch.poll(!this.#stored.isEmpty);
           if (this.#end) return;
-          if (event.type === "changed") {
-            isMissing = false;
-            this.#take(event.entry);
-          } else if (event.type === "reset" || event.type === "removed") {
-            isMissing = true;
-          } else if (event.type === "synced") {
-            if (isMissing) this.#setStored(new Stored());
-            isMissing = false;
-            failures = 0;
-            this.#isLoaded = true;
-            this.#receiveFailure = undefined;
+          if (polled.type === "interrupted") {
+            this.#receiveFailure = polled.error;
           } else {
-            this.#receiveFailure = event.error;
+            if (polled.type === "state") this.#take(polled);
+            failures = 0;
+            this.#receiveFailure = undefined;
           }
           this.#notify();
         }
@@ -209,36 +291,53 @@ export class YjsRemote {
   }
 
   /** Applies a state of the key to the document. */
-  #take(entry: Entry): void {
-    // What is missing from an unresolved key may be a put of ours that awaits validation. Do not send that again.
-    const stored = entry.unresolved === undefined ? new Stored() : this.#stored;
-    stored.bytes = 0;
-    for (const { value, apart } of entry.siblings) {
-      // The plugin has not accepted an operand that is set apart, so it could break the document.
-      if (value === undefined || apart !== "") continue;
-      try {
-        stored.add(value);
-      } catch (cause) {
-        throw new InvalidValue(`the keyspace ${this.#keyspace.name} holds no Yjs documents`, { cause });
-      }
-      try {
-        Y.applyUpdate(this.doc, Y.diffUpdate(value, Y.encodeStateVector(this.doc)), this);
-      } catch (error) {
-        // Yjs passes on what the application's observers throw, after it has applied the update.
-        this.#report(error as Error);
+  #take({ stored, updates, isWhole, wasRemoved, unresolved, isPending }: State): void {
+    if (wasRemoved && this.#options.onRemoved) {
+      this.#isRemoved = true;
+      queueMicrotask(this.#options.onRemoved);
+      this.#finish(new Closed("the Yjs document was deleted, or has expired"));
+      return;
+    }
+    if (isPending && updates.length === 0 && !this.#isLoaded) {
+      throw new Unresolved(`the cluster has not validated the document yet: ${unresolved}`);
+    }
+    const before = this.#stored;
+    if (isWhole) {
+      for (const { bytes } of updates) this.#apply(Y.diffUpdate(bytes, Y.encodeStateVector(this.doc)));
+    } else {
+      stored.collected.addAll(before.collected);
+      stored.bytes = before.bytes;
+      for (const update of updates) {
+        const parts = before.missing(update);
+        stored.bytes += growthOf(parts);
+        if (parts.length > 0) this.#apply(encodeUpdate(parts));
       }
     }
-    this.#setStored(stored);
-    if (entry.unresolved !== undefined && entry.unresolved !== this.#reportedUnresolved) {
-      this.#report(new Unresolved(`the cluster has not merged all edits of the document: ${entry.unresolved}`));
+
+    if (unresolved !== undefined) {
+      // What is missing from an unresolved key may be a put of ours that awaits validation. Do not send that again.
+      stored.structs.addAll(before.structs);
+      stored.deletions.addAll(before.deletions);
+      if (!isPending && unresolved !== this.#reportedUnresolved) {
+        this.#report(new Unresolved(`the cluster has not merged all edits of the document: ${unresolved}`));
+      }
+    } else if (!stored.structs.hasAll(before.structs) || !stored.deletions.hasAll(before.deletions)) {
+      // The cluster has less than before, as after a restore. Refused edits wait for the next edit, though.
+      this.#lastNumber++;
+      if (!this.#refusal) this.#setDue();
     }
-    this.#reportedUnresolved = entry.unresolved;
+    this.#reportedUnresolved = unresolved;
+    this.#stored = stored;
+    this.#isLoaded = true;
   }
 
-  /** The cluster may now have less than before, as after a restore. Refused edits wait for the next edit, though. */
-  #setStored(stored: Stored): void {
-    this.#stored = stored;
-    if (!this.#refusal) this.#isDue = true;
+  #apply(update: Uint8Array): void {
+    try {
+      Y.applyUpdate(this.doc, update, this);
+    } catch (error) {
+      // Yjs passes on what the application's observers throw, after it has applied the update.
+      this.#report(error as Error);
+    }
   }
 
   async #send(): Promise<void> {
@@ -255,6 +354,7 @@ export class YjsRemote {
       try {
         await this.#sendMissing();
         this.#acknowledged = number;
+        if (number === this.#lastNumber) this.#authors.clear();
         this.#refusal = undefined;
         this.#sendFailure = undefined;
       } catch (error) {
@@ -265,7 +365,7 @@ export class YjsRemote {
         } else {
           this.#sendFailure = undefined;
           this.#refusal = { number, error: error as Error };
-          this.#isDue = this.#lastNumber > number;
+          this.#isDue &&= this.#lastNumber > number;
           // The other loop reports a closed client.
           if (!(error instanceof Closed)) this.#report(error as Error);
         }
@@ -276,13 +376,42 @@ export class YjsRemote {
     }
   }
 
-  /** An update has the same effect however often it arrives, so an uncertain write is simply made again. */
   async #sendMissing(): Promise<void> {
+    // An update has the same effect however often it arrives, so an uncertain write is simply made again.
+    if (this.#uncertain) await this.#write([this.#uncertain]).catch(ignoreRefusal);
+    try {
+      await this.#write(updatesFor(missingEdits(this.doc, this.#stored), this.#stored, () => measure(this.doc)));
+    } catch (error) {
+      if (isRefusal(error)) await this.#sendSeparately();
+      throw error;
+    }
+  }
+
+  /** Stores the edits that do not depend on refused ones. */
+  async #sendSeparately(): Promise<void> {
+    for (const edits of this.#authors.separate(missingEdits(this.doc, this.#stored), this.#stored)) {
+      try {
+        await this.#write(updatesFor(edits, this.#stored, () => this.#stored.bytes + sizeOf(edits.structs)));
+      } catch (error) {
+        ignoreRefusal(error);
+      }
+    }
+  }
+
+  async #write(updates: Uint8Array[]): Promise<void> {
     const { signal } = this.#stop;
-    for (const update of missingUpdates(this.doc, this.#stored)) {
-      if (update.length <= OPERATION_BYTES_MAX) await this.#keyspace.apply(this.#key, update, { signal });
-      else await this.#keyspace.join(this.#key, update, { signal });
-      this.#stored.add(update);
+    for (const update of updates) {
+      this.#uncertain = undefined;
+      try {
+        if (update.length <= OPERATION_BYTES_MAX) await this.#keyspace.apply(this.#key, update, { signal });
+        else await this.#keyspace.join(this.#key, update, { signal });
+      } catch (error) {
+        if (isTemporary(error)) this.#uncertain = update;
+        throw error;
+      }
+      const written = decode(update);
+      this.#stored.bytes += growthOf(this.#stored.missing(written));
+      this.#stored.add(written);
     }
   }
 
@@ -290,6 +419,7 @@ export class YjsRemote {
     if (this.#end) return;
     this.#end = reason;
     this.doc.off("update", this.#onUpdate);
+    this.doc.off("afterTransaction", this.#onTransaction);
     this.doc.off("destroy", this.#onDestroy);
     this.#stop.abort();
     this.#notify();
@@ -317,6 +447,20 @@ export class YjsRemote {
   #report(error: Error): void {
     queueMicrotask(() => this.#options.onError(error));
   }
+}
+
+/** Returns the structs and the deletions that Yjs holds back until a dependency arrives. */
+function waitingUpdates({ store }: Y.Doc): Uint8Array[] {
+  return [store.pendingStructs?.update ?? null, store.pendingDs].filter((update) => update !== null);
+}
+
+/** Returns whether a write failed because of its content. */
+function isRefusal(error: unknown): boolean {
+  return error instanceof TooLarge || error instanceof InvalidValue;
+}
+
+function ignoreRefusal(error: unknown): void {
+  if (!isRefusal(error)) throw error;
 }
 
 /** A key is unresolved, or at its limit of operands, while the nodes cannot run the plugin. */

@@ -8,9 +8,9 @@ import { status } from "@grpc/grpc-js";
 import * as Y from "yjs";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import * as errors from "../src/index.js";
-import { YjsRemote, type YjsRemoteOptions, type YjsStatus } from "../src/yjs.js";
+import { copyContent, YjsRemote, type YjsRemoteOptions, type YjsStatus } from "../src/yjs.js";
 import { failure, found, scripted, written } from "./node.js";
-import { edit, load, seeded, view } from "./yjs-edits.js";
+import { edit, load, seeded, session, shuffled, view } from "./yjs-edits.js";
 import * as plugin from "./yjs-plugin.js";
 
 const DOWN = failure({ code: status.UNAVAILABLE, notServing: {} });
@@ -24,6 +24,13 @@ class Node {
   /** The answers to all reads and all writes, if they are to fail. */
   readFailure: object | undefined;
   writeFailure: object | undefined;
+  /** The answer to watches with a query, and to writes that have taken effect. */
+  queryFailure: object | undefined;
+  lateFailure: object | undefined;
+  /** Whether the state awaits validation. */
+  isPending = false;
+  /** The size of each value that a watch has delivered. */
+  readonly delivered: number[] = [];
   readonly writes: { kind: string; bytes: number }[] = [];
   readonly #events = new EventEmitter().setMaxListeners(0);
   #version = 0;
@@ -41,17 +48,31 @@ class Node {
     try {
       const states = this.state ? [this.state, update] : [update];
       this.change({ state: kind === "apply" ? plugin.apply(this.state, update) : plugin.merge(states) });
-      return written();
+      return this.lateFailure ?? written();
     } catch (error) {
       return failure({ message: String(error), invalidValue: {} });
     }
   }
 
-  async watch({ key, cursor, waitMs }: wire.WatchRequest): Promise<object> {
+  async watch({ key, cursor, waitMs, query }: wire.WatchRequest): Promise<object> {
     if (waitMs !== 0 && String(cursor) === String(this.#version)) await once(this.#events, "change");
     if (this.readFailure) return this.readFailure;
     const reply = found(this.state ? ["replaced below"] : []);
-    if (this.state) reply.siblings[0].value = this.state;
+    if (query && this.queryFailure) return this.queryFailure;
+    if (this.state) {
+      const value = query ? plugin.query(this.state, String(query)) : this.state;
+      reply.siblings[0].value = value;
+      this.delivered.push(value.length);
+    }
+    if (this.isPending) {
+      reply.siblings[0].apart = "pending";
+      const cause = wire.Unresolved_Cause.CAUSE_PENDING;
+      reply.resolution = wire.Resolution.create({
+        kind: wire.Resolution_Kind.KIND_UNRESOLVED,
+        reason: "pending",
+        cause,
+      });
+    }
     if (this.quarantined) {
       reply.siblings.push(wire.Sibling.create({ value: this.quarantined, apart: "quarantined" }));
       reply.resolution = wire.Resolution.create({ kind: wire.Resolution_Kind.KIND_UNRESOLVED, reason: "quarantined" });
@@ -102,6 +123,27 @@ async function eventually(condition: () => boolean): Promise<void> {
     assert.ok(performance.now() < deadline, `timed out: ${String(condition)}`);
     await setTimeout(5);
   }
+}
+
+/** Returns the update of an edit in a browser's document. */
+function updateOf(doc: Y.Doc, change: (doc: Y.Doc) => unknown): Uint8Array {
+  let result: Uint8Array = new Uint8Array();
+  doc.once("update", (update) => (result = update));
+  doc.transact(() => change(doc));
+  return result;
+}
+
+const fork = (doc: Y.Doc) => load([Y.encodeStateAsUpdate(doc)]);
+
+/** Does what a server does with a browser's update. */
+function admit(remote: YjsRemote, update: Uint8Array): void {
+  remote.check(update);
+  Y.applyUpdate(remote.doc, update);
+}
+
+/** Each move leaves about 18 bytes of history. */
+function drag(shape: Y.Map<unknown>, moves: number): void {
+  for (let move = 1; move <= moves; move++) for (const axis of ["x", "y"]) shape.set(axis, move);
 }
 
 test("random edits reach the other clients", async (t) => {
@@ -312,4 +354,210 @@ test("destroying the document saves it", async (t) => {
   doc.destroy();
   await eventually(() => remote.status === "closed");
   assert.equal(node.doc.getText().toString(), "milk");
+});
+
+test("saved waits for the next write, and does not hasten it", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, text } = open({ batchMs: HOUR_MS });
+  await remote.loaded();
+  await remote.saved();
+  text.insert(0, "milk");
+  await assert.rejects(remote.saved({ timeoutMs: 50 }), errors.Uncertain);
+  assert.equal(node.writes.length, 0);
+  await Promise.all([remote.saved(), remote.close()]);
+  await assert.rejects(remote.saved(), errors.Closed);
+});
+
+test("an edit during a write needs a write of its own", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, text } = open({ batchMs: HOUR_MS });
+  const write = node.write.bind(node);
+  node.write = (kind, update) => {
+    if (text.length < 3) text.insert(text.length, "b");
+    return write(kind, update);
+  };
+  text.insert(0, "a");
+  await remote.flush();
+  assert.equal(remote.isSaved, false);
+  await remote.close();
+  assert.equal(node.doc.getText().toString(), "abb");
+});
+
+test("a write that only the watch confirms is not saved", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, text } = open();
+  node.lateFailure = DOWN;
+  text.insert(0, "milk");
+  await eventually(() => node.delivered.length > 0 && node.writes.length >= 3);
+  assert.equal(remote.isSaved, false);
+  node.lateFailure = undefined;
+  await remote.saved();
+});
+
+test("a watch delivers only what is new", async (t) => {
+  const { node, open } = await start(t);
+  const image = updateOf(new Y.Doc(), (doc) => doc.getMap("files").set("image", new Uint8Array(50_000)));
+  const essay = updateOf(new Y.Doc(), (doc) => doc.getText().insert(0, "a".repeat(50_000)));
+  node.change({ state: plugin.merge([image, essay]) });
+  const [writer, reader] = [open(), open()];
+  await Promise.all([writer.remote.loaded(), reader.remote.loaded()]);
+  node.delivered.length = 0;
+  for (let count = 0; count < 3; count++) {
+    writer.text.insert(writer.text.length, "😀");
+    await eventually(() => reader.text.toString() === writer.text.toString());
+  }
+  assert.ok(Math.max(...node.delivered) < 200, String(node.delivered));
+
+  node.queryFailure = failure({ unresolved: {} });
+  writer.text.delete(0, 50_000);
+  await eventually(() => reader.text.toString() === "😀😀😀");
+  assert.deepEqual([reader.statuses, reader.reported], [["online"], []]);
+});
+
+test("a document that awaits validation is not loaded as empty", async (t) => {
+  const { node, open } = await start(t);
+  node.change({
+    state: plugin.merge([updateOf(new Y.Doc(), (doc) => doc.getText().insert(0, "tea"))]),
+    isPending: true,
+  });
+  const { remote, text, reported } = open();
+  await eventually(() => remote.status === "offline");
+  node.isPending = false;
+  await remote.loaded();
+  assert.deepEqual([text.toString(), reported], ["tea", []]);
+});
+
+test("a removal is noticed, even if a write follows it", async (t) => {
+  const { node, open } = await start(t);
+  const author = new Y.Doc();
+  const [first, second] = ["a", "b"].map((letter) =>
+    Buffer.from(updateOf(author, (doc) => doc.getText().insert(0, letter))),
+  );
+  for (const state of [undefined, second]) {
+    node.change({ state: first });
+    let removals = 0;
+    const { remote, text, reported } = open({ batchMs: HOUR_MS, onRemoved: () => removals++ });
+    await remote.loaded();
+    text.insert(0, "unsaved");
+    node.change({ state });
+    await assert.rejects(remote.saved(), errors.Closed);
+    await remote.close();
+    assert.deepEqual([removals, node.writes, reported], [1, [], []]);
+  }
+  node.change({ state: first });
+  await open().remote.flush();
+  node.change({ state: second });
+  await eventually(() => node.doc.getText().toString() === "ba");
+});
+
+test("relayed updates are stored only on demand", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, doc, text } = open({ isRelayed: (origin) => origin === "relay" });
+  await remote.loaded();
+  const insertion = () => updateOf(new Y.Doc(), (other) => other.getText().insert(0, "a"));
+  Y.applyUpdate(doc, insertion(), "relay");
+  for (const length of [2, 3, 4]) {
+    node.write("apply", Buffer.from(insertion()));
+    await eventually(() => text.length === length);
+  }
+  assert.deepEqual([node.writes.length, remote.isSaved], [3, true]);
+  await remote.saved();
+  assert.equal(node.doc.getText().length, 4);
+});
+
+test("updates that wait for a dependency are stored", async (t) => {
+  const { node, open } = await start(t);
+  for (let seed = 0; seed < 5; seed++) {
+    node.change({ state: undefined });
+    const random = seeded(seed);
+    const { updates } = session(random, 40);
+    const rest = shuffled(updates, random);
+    while (rest.length > 0) {
+      const { remote } = open({}, load(rest.splice(0, random(2))));
+      await remote.saved();
+      for (const update of rest.splice(0, 1 + random(8))) admit(remote, update);
+      await remote.close();
+    }
+    assert.deepEqual(view(node.doc), view(load(updates)), `seed ${seed}`);
+  }
+});
+
+const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
+
+test("a refused edit does not hold back other clients", async (t) => {
+  const { node, open } = await start(t);
+  for (const refused of [new Uint8Array(1_200_000), new Y.Text("a".repeat(2_100_000)), nested(129)]) {
+    node.change({ state: undefined });
+    const { remote, doc, text } = open({ batchMs: HOUR_MS });
+    text.insert(0, "milk, tea");
+    doc.getMap("files").set("image", Y.Array.from(["old"]));
+    await remote.flush();
+    const [ada, ben] = [fork(doc), fork(doc)];
+    const updates = [
+      updateOf(ada, () => ada.getMap("files").set("image", refused)),
+      updateOf(ben, () => ben.getText().delete(0, 6)),
+      updateOf(ben, () => ben.getText().applyDelta([{ delete: 1 }, { insert: "T" }])),
+    ];
+    for (const update of updates) Y.applyUpdate(doc, update);
+    await assert.rejects(remote.close(), Array.isArray(refused) ? errors.InvalidValue : errors.TooLarge);
+    assert.deepEqual([node.doc.getText().toString(), node.doc.getMap("files").toJSON()], ["Tea", { image: ["old"] }]);
+  }
+});
+
+test("check refuses what could not be stored", async (t) => {
+  const { open } = await start(t);
+  const { remote, doc } = open({ batchMs: HOUR_MS });
+  const set = (key: string, value: unknown) =>
+    admit(
+      remote,
+      updateOf(fork(doc), (tab) => tab.getMap("map").set(key, value)),
+    );
+  const types = (depth: number): Y.Array<unknown> =>
+    Y.Array.from(depth === 1 ? [] : [0, types(depth - 1)]) as Y.Array<unknown>;
+  for (const build of [nested, types]) {
+    set(build.name, build(128));
+    assert.throws(() => set(build.name, build(129)), errors.InvalidValue);
+  }
+  assert.throws(() => remote.check(Buffer.from("no update")), errors.InvalidValue);
+  assert.throws(() => set("image", new Uint8Array(1_200_000)), errors.TooLarge);
+  set("text", new Y.Text("a".repeat(1_200_000)));
+  assert.throws(() => set("image", new Uint8Array(800_000)), errors.TooLarge);
+  remote.check(Y.encodeStateAsUpdate(doc));
+  set("text", new Y.Text("b".repeat(1_200_000)));
+  await remote.flush();
+});
+
+test("replacing a nested type frees its history, and offline edits still merge", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, doc } = open({ batchMs: HOUR_MS });
+  doc.clientID = 2 ** 31;
+  for (const name of ["a", "b"]) doc.getMap("files").set(name, new Uint8Array(930_000));
+  const shape = doc.getMap("shapes").set("duck", new Y.Map());
+  doc.transact(() => drag(shape, 3000));
+  await remote.flush();
+  const [tab, offline] = [fork(doc), fork(doc)];
+  offline.getText().insert(0, "written offline");
+  assert.throws(() => admit(remote, Y.encodeStateAsUpdate(offline)), /history.*copyContent/);
+
+  const shapes = tab.getMap<Y.Map<unknown> | undefined>("shapes");
+  admit(
+    remote,
+    updateOf(tab, () => shapes.set("duck", shapes.get("duck")?.clone())),
+  );
+  admit(remote, Y.encodeStateAsUpdate(offline));
+  await remote.flush();
+  assert.ok(node.state && node.state.length < 1_861_000);
+  assert.deepEqual(node.doc.getMap("shapes").toJSON(), { duck: { x: 3000, y: 3000 } });
+  assert.equal(node.doc.getText().toString(), "written offline");
+});
+
+test("a copy has the content without the history", () => {
+  for (let seed = 0; seed < 15; seed++) {
+    const doc = load(session(seeded(seed), 100).updates);
+    const copy = copyContent(doc);
+    assert.deepEqual([view(fork(copy)), view(copy)], [view(doc), view(doc)], `seed ${seed}`);
+  }
+  const doc = new Y.Doc();
+  doc.transact(() => drag(doc.getMap(), 1000));
+  assert.ok(Y.encodeStateAsUpdate(copyContent(doc)).length < 50);
 });

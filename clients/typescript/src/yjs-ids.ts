@@ -1,0 +1,81 @@
+// Sets of Yjs ids. An id is a client and a clock, and names one character or value.
+
+export interface Range {
+  readonly clock: number;
+  readonly len: number;
+}
+
+/** For each client, ranges that are sorted and disjoint. The delete sets of Yjs have this form. */
+export interface Ids {
+  readonly clients: ReadonlyMap<number, readonly Range[]>;
+}
+
+export class IdSet implements Ids {
+  /** Ranges that touch are combined. */
+  readonly clients = new Map<number, Range[]>();
+
+  constructor(...sets: Ids[]) {
+    for (const ids of sets) this.addAll(ids);
+  }
+
+  add(client: number, clock: number, len: number): void {
+    const ranges = this.clients.get(client) ?? [];
+    this.clients.set(client, ranges);
+    const first = firstEndingAfter(ranges, clock - 1);
+    let end = clock + len;
+    let next = first;
+    for (; next < ranges.length && ranges[next].clock <= end; next++) {
+      clock = Math.min(clock, ranges[next].clock);
+      end = Math.max(end, ranges[next].clock + ranges[next].len);
+    }
+    if (first === ranges.length) ranges.push({ clock, len: end - clock });
+    else ranges.splice(first, next - first, { clock, len: end - clock });
+  }
+
+  addAll(ids: Ids): void {
+    for (const [client, ranges] of ids.clients) {
+      for (const { clock, len } of ranges) this.add(client, clock, len);
+    }
+  }
+
+  /** Returns the parts of a range that are not in the set. */
+  missing(client: number, clock: number, len: number): Range[] {
+    const ranges = this.clients.get(client) ?? [];
+    const end = clock + len;
+    const rest: Range[] = [];
+    for (let index = firstEndingAfter(ranges, clock); index < ranges.length && ranges[index].clock < end; index++) {
+      const next = ranges[index];
+      if (clock < next.clock) rest.push({ clock, len: next.clock - clock });
+      clock = next.clock + next.len;
+    }
+    if (clock < end) rest.push({ clock, len: end - clock });
+    return rest;
+  }
+
+  has(client: number, clock: number, len = 1): boolean {
+    return this.missing(client, clock, len).length === 0;
+  }
+
+  hasAll(ids: Ids): boolean {
+    for (const [client, ranges] of ids.clients) {
+      if (!ranges.every(({ clock, len }) => this.has(client, clock, len))) return false;
+    }
+    return true;
+  }
+
+  /** Returns a client's first clock that is not in the set, which is its entry in a state vector. */
+  nextClock(client: number): number {
+    return this.missing(client, 0, Infinity)[0].clock;
+  }
+}
+
+/** Returns the index of the range that holds `clock`, or else of the next one. */
+export function firstEndingAfter(ranges: readonly Range[], clock: number): number {
+  let [low, high] = [0, ranges.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (ranges[middle].clock + ranges[middle].len > clock) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}
