@@ -109,6 +109,8 @@ export class MerganserExtension implements hocuspocus.Extension {
   }
 
   async beforeUnloadDocument({ document, instance }: hocuspocus.beforeUnloadDocumentPayload): Promise<void> {
+    // Hocuspocus unloads by name, so a late second unload would drop the document that has been opened since.
+    if (document.isDestroyed) throw rejection(UNAVAILABLE);
     await this.#room(document).flush(() => isStopping(instance));
   }
 
@@ -159,7 +161,7 @@ function disconnect(connection: hocuspocus.Connection, why: Disconnect): void {
   connection.close(why);
 }
 
-/** Returns an error with which a hook makes Hocuspocus drop the message and close the document's connection. */
+/** Returns an error with which a hook stops Hocuspocus. For a message, that closes the document's connection. */
 function rejection(why: Disconnect): Error {
   // Hocuspocus logs an error twice if it has a message.
   return Object.assign(new Error(), why);

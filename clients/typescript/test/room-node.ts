@@ -1,0 +1,104 @@
+// A scripted node with a `yjs` keyspace that holds one document, and an `lww` keyspace that holds one partition.
+
+import { EventEmitter, once } from "node:events";
+import type { TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { status } from "@grpc/grpc-js";
+import * as Y from "yjs";
+import type { GatewayOptions } from "../src/gateway.js";
+import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
+import * as wire from "../src/generated/merganser/v1/kv.js";
+import { answer, failure, found, scripted, written } from "./node.js";
+import * as plugin from "./yjs-plugin.js";
+
+export const DOWN = failure({ code: status.UNAVAILABLE, notServing: {} });
+const WAIT_MS = 60_000;
+
+export async function until(condition: () => unknown): Promise<void> {
+  const deadline = performance.now() + WAIT_MS;
+  while (!condition()) {
+    if (performance.now() > deadline) throw new Error(`timed out: ${String(condition)}`);
+    await setTimeout(10);
+  }
+}
+
+export class RoomNode {
+  state: Buffer | undefined;
+  readonly relay = new Map<string, Buffer>();
+  relayPolicy = "lww";
+  readFailure: object | undefined;
+  failedReads = 0;
+  /** The gateways, by their order of connecting, whose saves fail. */
+  readonly cutOff = new Set<number>();
+  failedSaves = 0;
+  readonly errors: Error[] = [];
+  readonly #events = new EventEmitter().setMaxListeners(0);
+  readonly #versions: Record<string, number> = { documents: 0, relay: 0 };
+  #gateways = 0;
+
+  get text(): string {
+    const doc = new Y.Doc();
+    if (this.state) Y.applyUpdate(doc, this.state);
+    return doc.getText().toJSON();
+  }
+
+  store(state: Buffer | undefined): object {
+    this.state = state;
+    return this.#changed("documents");
+  }
+
+  async connect(t: TestContext): Promise<GatewayOptions> {
+    const gateway = this.#gateways++;
+    const db = await scripted(t, {
+      describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: this.relayPolicy } } }),
+      watch: (request) => this.#watch(request),
+      query: ({ path }) =>
+        this.#failRead() ?? (this.state ? answer(plugin.query(this.state, String(path))) : missing()),
+      apply: ({ op }) => {
+        if (!this.cutOff.has(gateway)) return this.store(plugin.apply(this.state, op));
+        this.failedSaves++;
+        return DOWN;
+      },
+      put: ({ sortKey, value }) => {
+        this.relay.set(String(sortKey), value);
+        return this.#changed("relay");
+      },
+      delete: ({ sortKey }) => {
+        this.relay.delete(String(sortKey));
+        return this.#changed("relay");
+      },
+    });
+    const onError = (error: Error) => this.errors.push(error);
+    return { documents: db.keyspace("documents"), relay: db.keyspace("relay"), onError };
+  }
+
+  #failRead(): object | undefined {
+    if (this.readFailure) this.failedReads++;
+    return this.readFailure;
+  }
+
+  #changed(keyspace: string): object {
+    this.#versions[keyspace]++;
+    this.#events.emit(keyspace);
+    return written();
+  }
+
+  async #watch({ keyspace, key, cursor, waitMs, query }: wire.WatchRequest): Promise<object> {
+    if (waitMs !== 0 && String(cursor) === String(this.#versions[keyspace])) await once(this.#events, keyspace);
+    const item = (sortKey: string, value: Buffer | undefined) => {
+      const reply = value ? found([""], { siblings: [wire.Sibling.create({ value })] }) : found([]);
+      return { key, sortKey: Buffer.from(sortKey), reply };
+    };
+    const isRelay = keyspace === "relay";
+    const items = isRelay
+      ? [...this.relay].map(([sortKey, value]) => item(sortKey, value))
+      : [item("", this.state && query ? plugin.query(this.state, String(query)) : this.state)];
+    const reset = isRelay || cursor.length === 0;
+    const next = Buffer.from(String(this.#versions[keyspace]));
+    return this.#failRead() ?? wire.WatchReply.create({ items, cursor: next, reset, listingDone: reset });
+  }
+}
+
+function missing(): wire.QueryReply {
+  return wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND });
+}

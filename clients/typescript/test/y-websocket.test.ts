@@ -1,0 +1,121 @@
+// `YWebsocketAdapter` and the room beneath it, with the stock provider.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import type { AddressInfo } from "node:net";
+import { test, type TestContext } from "node:test";
+import { WebSocket, WebSocketServer } from "ws";
+import { WebsocketProvider } from "y-websocket";
+import * as Y from "yjs";
+import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
+import { DOWN, RoomNode, until } from "./room-node.js";
+
+async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConnectOptions) {
+  const rooms = new YWebsocketAdapter(await node.connect(t));
+  const server = new WebSocketServer({ host: "127.0.0.1", port: 0 });
+  server.on("connection", (socket, request) => rooms.connect(socket, request, options));
+  await once(server, "listening");
+  t.after(async () => {
+    server.close();
+    await rooms.close();
+  });
+  const url = `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const open = () => {
+    const doc = new Y.Doc();
+    const provider = new WebsocketProvider(url, "note", doc, {
+      WebSocketPolyfill: WebSocket as never,
+      disableBc: true,
+    });
+    const codes: (number | undefined)[] = [];
+    provider.on("connection-close", (event: { code: number } | null) => codes.push(event?.code));
+    t.after(() => {
+      provider.destroy();
+      doc.destroy();
+    });
+    return { provider, text: doc.getText(), codes };
+  };
+  return { rooms, server, url, open };
+}
+
+test("edits and presence cross gateways, and either saves them", async (t) => {
+  const node = new RoomNode();
+  node.cutOff.add(0);
+  const ada = (await gateway(t, node)).open();
+  ada.text.insert(0, "hello");
+  ada.provider.awareness.setLocalState({ name: "Ada" });
+  const ben = (await gateway(t, node)).open();
+  const seesAda = () => ben.provider.awareness.getStates().has(ada.provider.doc.clientID);
+  await until(() => ben.text.toJSON() === "hello" && seesAda());
+  ada.provider.disconnect();
+  await until(() => !seesAda());
+  ben.provider.disconnect();
+  await until(() => node.text === "hello");
+  node.cutOff.clear();
+  await until(() => node.relay.size === 0);
+  assert.deepEqual(node.errors, []);
+});
+
+test("a bad message disconnects only its sender, and closing saves", async (t) => {
+  const node = new RoomNode();
+  const { rooms, url, open } = await gateway(t, node);
+  const [ada, ben, eve] = [open(), open(), open()];
+  eve.text.insert(0, "x".repeat(3_000_000));
+  await until(() => eve.codes.includes(4413));
+  for (const bytes of [[], [0, 2, 3, 9, 9, 9], [1, 2, 5, 5]]) {
+    const socket = new WebSocket(`${url}/note`);
+    await once(socket, "open");
+    socket.send(Buffer.from(bytes));
+    assert.equal((await once(socket, "close"))[0], 4400);
+  }
+  ada.text.insert(0, "kept");
+  await until(() => ben.text.length > 0);
+  await rooms.close();
+  assert.equal(node.text, "kept");
+});
+
+test("a read-only client stores nothing", async (t) => {
+  const node = new RoomNode();
+  const { rooms, open } = await gateway(t, node, { readOnly: true });
+  const [ada, ben] = [open(), open()];
+  await until(() => ada.provider.synced);
+  ada.text.insert(0, "ignored");
+  ada.provider.awareness.setLocalState({ name: "Ada" });
+  await until(() => ben.provider.awareness.getStates().has(ada.provider.doc.clientID));
+  await rooms.close();
+  assert.equal(node.text, "");
+});
+
+test("an expired client is disconnected, and tries again", async (t) => {
+  const tab = (await gateway(t, new RoomNode(), { expiresAt: Date.now() + 200 })).open();
+  await until(() => tab.codes.length >= 2);
+  assert.deepEqual(tab.codes.slice(0, 2), [4000, 4000]);
+});
+
+test("a document syncs only once loaded, and closes when removed", async (t) => {
+  const node = new RoomNode();
+  const stored = new Y.Doc();
+  stored.getText().insert(0, "stored");
+  node.store(Buffer.from(Y.encodeStateAsUpdate(stored)));
+  node.readFailure = DOWN;
+  const { rooms, open } = await gateway(t, node);
+  const tab = open();
+  await until(() => node.failedReads > 2);
+  assert.ok(!tab.provider.synced);
+  node.readFailure = undefined;
+  await until(() => tab.provider.synced);
+  assert.equal(tab.text.toJSON(), "stored");
+
+  node.store(undefined);
+  await until(() => tab.codes.includes(4404));
+  await rooms.close();
+  assert.equal(node.state, undefined);
+});
+
+test("a client syncs although its first message was missed", async (t) => {
+  const { rooms, server, open } = await gateway(t, new RoomNode());
+  server.removeAllListeners("connection");
+  server.on("connection", (socket, request) => socket.once("message", () => rooms.connect(socket, request)));
+  const tab = open();
+  await until(() => tab.provider.synced);
+  assert.deepEqual(tab.codes, []);
+});
