@@ -6,7 +6,7 @@ import { test, type TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
 import { AutomergeRemote } from "../src/automerge.js";
 import { Resolution, Resolution_Kind, Sibling, Unresolved_Cause } from "../src/generated/merganser/v1/kv.js";
-import { DiskFull, InvalidArgument, InvalidValue } from "../src/index.js";
+import { DiskFull, InvalidArgument, InvalidValue, TooLarge } from "../src/index.js";
 import { answer, failure, found, scripted, written } from "./node.js";
 
 type Doc = Automerge.Doc<Record<string, number | Uint8Array>>;
@@ -21,7 +21,7 @@ async function start(t: TestContext, { isOldModule = false } = {}) {
     doc: Automerge.init() as Doc,
     isFull: false,
     /** Returns whether to refuse a write for its size. */
-    isTooLarge: (): boolean => false,
+    isTooLarge: (() => false) as (chunks: Buffer) => boolean,
     isFoldDue: false,
     /** Replies that the next queries get instead of their answers. */
     replies: [] as object[],
@@ -32,10 +32,10 @@ async function start(t: TestContext, { isOldModule = false } = {}) {
     bytes: 0,
     requests: 0,
   };
-  const store = (kind: string, chunks: Uint8Array, bytesMax: number) => {
+  const store = (kind: string, chunks: Buffer, bytesMax: number) => {
     node.requests++;
     if (node.isFull) return failure({ diskFull: {} });
-    if (node.isTooLarge()) return failure({ invalidValue: { kind: "too-large" } });
+    if (node.isTooLarge(chunks)) return failure({ invalidValue: { kind: "too-large" } });
     if (chunks.length > bytesMax) return failure({ tooLarge: {} });
     node.writes.push(kind);
     node.bytes += chunks.length;
@@ -112,6 +112,52 @@ test("a document can be changed during an exchange", async (t) => {
   doc = set(doc, "eggs");
   doc = await one.sync(Automerge.loadIncremental(doc, await exchange));
   for (const copy of [doc, node.doc]) assert.deepEqual({ ...copy }, { eggs: 1, milk: 1, tea: 1 });
+});
+
+for (const method of ["sync", "pull"] as const) {
+  test(`a document can be changed during overlapping ${method}s`, async (t) => {
+    const { node, one } = await start(t);
+    let doc = await one.sync(set(Automerge.init(), "milk"));
+    const actor = Automerge.getActorId(doc);
+    const calls: Promise<unknown>[] = [];
+    for (let number = 0; number < 20; number++) {
+      if (number % 5 === 0) node.doc = set(node.doc, `theirs ${number}`);
+      calls.push(one[method](doc).then((synced) => (doc = synced)));
+      doc = set(doc, `ours ${number}`);
+      await calls.at(-3);
+    }
+    await Promise.all(calls);
+    doc = await one.sync(doc);
+    assert.equal(Object.keys(doc).length, 25);
+    assert.deepEqual([{ ...doc }, Automerge.getActorId(doc)], [{ ...node.doc }, actor]);
+  });
+}
+
+test("changes that wait for a dependency are stored", async (t) => {
+  const [first, second, third] = Automerge.getAllChanges(set(set(set(Automerge.init(), "a"), "b"), "c"));
+  for (const early of [[third], [first, third]]) {
+    const { node, one, other } = await start(t);
+    node.doc = Automerge.loadIncremental(node.doc, first);
+    await one.sync(Automerge.applyChanges(Automerge.init(), early)[0]);
+    await other.sync(Automerge.applyChanges(Automerge.init(), [first, second])[0]);
+    assert.deepEqual({ ...node.doc }, { a: 1, b: 1, c: 1 });
+  }
+});
+
+test("changes that do not depend on a refused one are stored", async (t) => {
+  for (const [value, error] of [
+    [randomBytes(1_200_000), TooLarge],
+    [1, InvalidValue],
+  ] as const) {
+    const { node, one } = await start(t);
+    node.isTooLarge = (chunks) => chunks.includes("refused");
+    const base = await one.sync(set(Automerge.init(), "milk"));
+    const beside = set(Automerge.clone(base), "beside");
+    const doc = Automerge.merge(set(set(set(base, "before"), "refused", value), "after"), beside);
+    await assert.rejects(one.sync(doc), error);
+    assert.deepEqual({ ...node.doc }, { milk: 1, before: 1, beside: 1 });
+    assert.deepEqual(Automerge.getMissingDeps(node.doc, []), []);
+  }
 });
 
 for (const isOldModule of [false, true]) {

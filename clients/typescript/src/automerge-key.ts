@@ -1,0 +1,222 @@
+// The requests that read and write one key of a keyspace whose policy is `automerge`.
+
+import * as Automerge from "@automerge/automerge";
+import { wait } from "./abort.js";
+import { type Change, groups, OPERATION_BYTES_MAX, pack } from "./automerge-chunks.js";
+import {
+  AbortError,
+  InvalidArgument,
+  InvalidValue,
+  Late,
+  MerganserError,
+  TooLarge,
+  Uncertain,
+  Unresolved,
+} from "./errors.js";
+import { Problem, Unresolved_Cause } from "./generated/merganser/v1/kv.js";
+import type { Key } from "./input.js";
+import { parseJson } from "./json.js";
+import type { Keyspace } from "./keyspace.js";
+import type { QueryOptions, WriteOptions } from "./options.js";
+import type { QueryResult } from "./results.js";
+import { causeOf } from "./retry.js";
+
+export type Options = QueryOptions & WriteOptions;
+
+/** The default time for a request for which the node loads a large document. */
+const SLOW_TIMEOUT_MS = 60_000;
+const PAUSE_MS = 250;
+
+/** The state of the cluster's copy when a sync begins. */
+export interface Status extends Pick<QueryResult, "context" | "unresolved"> {
+  exists: boolean;
+  heads: Automerge.Heads;
+  /** The plugin asks for the operation `fold`, which makes later syncs cheaper. */
+  isFoldDue: boolean;
+}
+
+export class AutomergeKey {
+  readonly #keyspace: Keyspace;
+  readonly #key: Key;
+  #isOldModule = false;
+
+  constructor(keyspace: Keyspace, key: Key) {
+    this.#keyspace = keyspace;
+    this.#key = key;
+  }
+
+  /** Whether `status` found a module of release 0.1.2 or earlier, which knows neither `?status` nor `fold`. */
+  get isOldModule(): boolean {
+    return this.#isOldModule;
+  }
+
+  async status(options: Options | undefined): Promise<Status> {
+    let reply: QueryResult;
+    try {
+      reply = await this.#query(this.#isOldModule ? "?heads" : "?status", options);
+    } catch (error) {
+      if (this.#isOldModule || !isUnknownQuery(error)) throw error;
+      this.#isOldModule = true;
+      return this.status(options);
+    }
+    const parsed = reply.result ? parseJson(reply.result) : [];
+    const { heads, fold } = (Array.isArray(parsed) ? { heads: parsed } : (parsed ?? {})) as Record<string, unknown>;
+    if (!isHeads(heads)) throw new InvalidValue(`the keyspace ${this.#keyspace.name} holds no Automerge documents`);
+    return {
+      exists: reply.result !== undefined,
+      heads,
+      isFoldDue: fold === true,
+      context: reply.context,
+      unresolved: reply.unresolved,
+    };
+  }
+
+  /** Returns what `doc` lacks. `shared` are earlier heads of the key, which spare it the history before them. */
+  async fetch<T>(
+    doc: Automerge.Doc<T>,
+    shared: Automerge.Heads,
+    { heads, context }: Status,
+    options?: Options,
+  ): Promise<Uint8Array> {
+    if (Automerge.hasHeads(doc, heads)) return new Uint8Array();
+    const known = among(doc, [...shared, ...heads, ...Automerge.getHeads(doc)]);
+    const atLeast = { ...options, atLeast: context };
+    try {
+      return (await this.#query(`?since=${known.join(",")}`, atLeast)).result ?? new Uint8Array();
+    } catch (error) {
+      if (!(error instanceof InvalidArgument && this.#isOldModule)) throw error;
+      // An old module has no answer above 4 MiB. The state itself will do, unless it has a quarantined change.
+      const entry = await this.#keyspace.get(this.#key, atLeast);
+      const { result } = await this.#query("?problems", { ...options, atLeast: entry.context });
+      const state = entry.value;
+      if (!state || !result || (parseJson(result) as { aside: unknown[] }).aside.length > 0) throw error;
+      return state;
+    }
+  }
+
+  /** Sends chunks as an operation if they fit in one, and else as a put. Returns once they are merged. */
+  async write(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<void> {
+    if (chunks.length <= OPERATION_BYTES_MAX) {
+      await patiently(options, (options) => this.#keyspace.apply(this.#key, chunks, options));
+      return;
+    }
+    // A put may be acknowledged before it is validated or merged, and yet be quarantined.
+    const { context } = await this.#keyspace.join(this.#key, chunks, options);
+    await patiently(slowly(options), async (options) => {
+      const { unresolved, isPending } = await this.#keyspace.query(this.#key, "?heads", {
+        ...options,
+        atLeast: context,
+      });
+      if (unresolved === undefined || unresolved === remote.unresolved) return;
+      if (!isPending) throw new InvalidValue(unresolved);
+      const problem = Problem.create({ unresolved: { reason: unresolved, cause: Unresolved_Cause.CAUSE_PENDING } });
+      throw new Unresolved(unresolved, { problem });
+    });
+  }
+
+  /** Writes all changes except refused ones and their dependents. Returns the first refusal. */
+  async writeAcceptable(changes: Change[], remote: Status, options?: Options): Promise<MerganserError | undefined> {
+    const omitted = new Set<string>();
+    let refusal: MerganserError | undefined;
+    const writeGroup = async (candidates: Change[]): Promise<void> => {
+      const group: Change[] = [];
+      for (const change of candidates) {
+        if (change.dependencies.some((hash) => omitted.has(hash))) omitted.add(change.hash);
+        else group.push(change);
+      }
+      if (group.length === 0) return;
+      try {
+        await this.write(pack(group), remote, options);
+      } catch (error) {
+        if (!isRefusal(error)) throw error;
+        if (group.length === 1) {
+          refusal ??= error;
+          omitted.add(group[0].hash);
+          return;
+        }
+        // The error does not identify the change, so bisect.
+        const half = group.length >> 1;
+        await writeGroup(group.slice(0, half));
+        await writeGroup(group.slice(half));
+      }
+    };
+    for (const group of groups(changes)) await writeGroup(group);
+    return refusal;
+  }
+
+  /**
+   * Returns once a write quorum has both `changes` and the state that `remote` describes. Having read that state
+   * proves only that one replica has it. An operation with its context replicates all of it.
+   */
+  async replicate(changes: Change[], remote: Status, options?: Options): Promise<void> {
+    const covering = { ...options, context: remote.context };
+    if (changes.length === 0) await this.write(Buffer.from("fold"), remote, covering);
+    for (const group of groups(changes)) await this.write(pack(group), remote, covering);
+  }
+
+  async fold(options: Options | undefined): Promise<void> {
+    try {
+      await this.#keyspace.apply(this.#key, "fold", slowly(options));
+    } catch (error) {
+      // The sync is complete without it, and a client that may only read cannot do it.
+      if (!(error instanceof MerganserError) || error instanceof AbortError) throw error;
+    }
+  }
+
+  #query(path: string, options: Options | undefined): Promise<QueryResult> {
+    return patiently(options, (options) => this.#keyspace.query(this.#key, path, options));
+  }
+}
+
+export function slowly(options: Options | undefined): Options {
+  return { ...options, timeoutMs: options?.timeoutMs ?? SLOW_TIMEOUT_MS, isSlow: true };
+}
+
+/**
+ * Makes a request, and repeats it with more time if the plugin was still at work. The first try keeps the client's
+ * timeouts, so that a node that is down is left quickly. A repeated write is harmless, because a change counts once.
+ */
+async function patiently<T>(options: Options | undefined, request: (options?: Options) => Promise<T>): Promise<T> {
+  const deadline = performance.now() + (options?.timeoutMs ?? SLOW_TIMEOUT_MS);
+  for (let current = options; ;) {
+    try {
+      return await request(current);
+    } catch (error) {
+      const isLate = error instanceof Late || error instanceof Uncertain || isPluginAtWork(error);
+      const timeoutMs = Math.floor(deadline - performance.now()) - PAUSE_MS;
+      if (!isLate || timeoutMs < PAUSE_MS || options?.signal?.aborted) throw error;
+      await wait(PAUSE_MS, options?.signal);
+      current = slowly({ ...options, timeoutMs });
+    }
+  }
+}
+
+/** Returns whether a write failed because of its content, so that other changes may still be accepted. */
+export function isRefusal(error: unknown): error is InvalidValue | TooLarge {
+  return error instanceof InvalidValue || error instanceof TooLarge;
+}
+
+export function isTooLarge(error: unknown): boolean {
+  return error instanceof InvalidValue && error.problem?.invalidValue?.kind === "too-large";
+}
+
+function isPluginAtWork(error: unknown): boolean {
+  const cause = error instanceof Unresolved ? causeOf(error.problem?.unresolved) : undefined;
+  return cause === Unresolved_Cause.CAUSE_TIMED_OUT || cause === Unresolved_Cause.CAUSE_PENDING;
+}
+
+/** Returns whether the module does not know a query. Nodes before release 0.1.3 say that only in the text. */
+function isUnknownQuery(error: unknown): boolean {
+  if (error instanceof InvalidArgument) return error.problem?.invalidArgument?.field === "path";
+  const detail = error instanceof Unresolved ? error.problem?.unresolved : undefined;
+  return detail?.cause === Unresolved_Cause.CAUSE_UNSPECIFIED && detail.reason.includes("the questions are");
+}
+
+function isHeads(value: unknown): value is Automerge.Heads {
+  return Array.isArray(value) && value.every((head) => typeof head === "string" && /^[0-9a-f]{64}$/.test(head));
+}
+
+/** Returns those of `heads` that `doc` has. */
+export function among<T>(doc: Automerge.Doc<T>, heads: Automerge.Heads): Automerge.Heads {
+  return [...new Set(heads)].filter((head) => Automerge.hasHeads(doc, [head]));
+}
