@@ -1,0 +1,178 @@
+// A gateway's copy of one Automerge document, and how much of it is known to be on a write quorum.
+
+import * as Automerge from "@automerge/automerge";
+import { byteLength, type Change, readChanges } from "./automerge-chunks.js";
+import { AutomergeKey, type Status } from "./automerge-key.js";
+import { InvalidArgument, InvalidValue, NotFound, Unresolved } from "./errors.js";
+import { EMPTY } from "./input.js";
+import type { Keyspace } from "./keyspace.js";
+
+// Changes within these limits are shared before they are saved. Only a document that is about full refuses so little.
+const UNSAVED_BYTES_MAX = 32 << 10;
+const CHANGE_OPERATIONS_MAX = 200;
+
+export interface ReplicaHandlers {
+  /** Gets the changes that came from the cluster or from another gateway. */
+  onChanges(chunks: Uint8Array): void;
+  onAcknowledged(): void;
+}
+
+/** The asynchronous methods must not overlap. They fail with `NotFound` once the key is deleted. */
+export class Replica {
+  readonly #keyspace: Keyspace;
+  readonly #name: string;
+  readonly #key: AutomergeKey;
+  readonly #handlers: ReplicaHandlers;
+  /** Only its backend changes, because the gateway has no use for the content as JavaScript objects. */
+  readonly #doc = Automerge.init();
+  readonly #backend = Automerge.getBackend(this.#doc);
+  #fetched: Automerge.Heads = [];
+  /** The heads that are on a write quorum. */
+  acknowledged: Automerge.Heads = [];
+  /** The changes beyond them that this gateway's clients have made. */
+  unsaved: Change[] = [];
+
+  constructor(keyspace: Keyspace, name: string, handlers: ReplicaHandlers) {
+    this.#keyspace = keyspace;
+    this.#name = name;
+    this.#key = new AutomergeKey(keyspace, name);
+    this.#handlers = handlers;
+    // The backend would otherwise keep a patch for each change.
+    this.#backend.resetDiffCursor();
+  }
+
+  get heads(): Automerge.Heads {
+    return this.#backend.getHeads();
+  }
+
+  get isEmpty(): boolean {
+    return this.heads.length === 0;
+  }
+
+  get isAcknowledged(): boolean {
+    return this.heads.every((hash) => this.acknowledged.includes(hash));
+  }
+
+  /** Unlike `Automerge.hasHeads`, this does not encode the change. */
+  has(hash: string): boolean {
+    return !this.#backend.getMissingDeps([hash]).includes(hash);
+  }
+
+  /** Returns the chunks that a copy with these heads lacks. */
+  since(heads: Automerge.Heads): Uint8Array {
+    if (this.isEmpty) return EMPTY;
+    return heads.length === 0 ? this.#backend.save() : this.#backend.saveSince(heads);
+  }
+
+  /** Applies a client's changes if they are small enough to be saved later, and returns whether they are. */
+  applySmall(changes: Change[]): boolean {
+    if (this.acknowledged.length === 0 || byteLength(this.unsaved) + byteLength(changes) > UNSAVED_BYTES_MAX)
+      return false;
+    if (changes.some(({ operations }) => operations > CHANGE_OPERATIONS_MAX)) return false;
+    this.#backend.applyChanges(changes.map(({ bytes }) => bytes));
+    this.unsaved.push(...changes);
+    return true;
+  }
+
+  /** Applies another gateway's changes, and returns those that still lack a dependency. */
+  applyRelayed(changes: Change[]): Change[] {
+    const ready = new Map<string, Uint8Array>();
+    const waiting: Change[] = [];
+    for (const change of changes) {
+      if (this.has(change.hash)) continue;
+      if (change.dependencies.every((hash) => ready.has(hash) || this.has(hash))) ready.set(change.hash, change.bytes);
+      else waiting.push(change);
+    }
+    if (ready.size > 0) {
+      const chunks = [...ready.values()];
+      this.#backend.applyChanges(chunks);
+      this.#handlers.onChanges(Buffer.concat(chunks));
+    }
+    return waiting;
+  }
+
+  /** Records that these heads, which the document has, are on a write quorum. */
+  acknowledge(heads: Automerge.Heads): void {
+    if (heads.every((hash) => this.acknowledged.includes(hash))) return;
+    const unacknowledged = this.acknowledged.length === 0 ? new Set(heads) : this.#hashesSince(this.acknowledged);
+    const added = heads.filter((hash) => unacknowledged.has(hash));
+    if (added.length === 0) return;
+    const later = this.#hashesSince(added);
+    this.acknowledged = [...this.acknowledged.filter((hash) => later.has(hash)), ...added].sort();
+    this.unsaved = this.unsaved.filter(({ hash }) => later.has(hash));
+    this.#handlers.onAcknowledged();
+  }
+
+  /** Applies what the cluster has, and returns its status. */
+  async pull(): Promise<Status> {
+    const wasStored = this.acknowledged.length > 0;
+    const status = await this.#key.status(undefined);
+    if (this.#key.isOldModule) {
+      throw new InvalidArgument(`the keyspace ${this.#keyspace.name} needs the plugin of release 0.1.3 or later`);
+    }
+    if (status.heads.length === 0 && status.unresolved !== undefined) throw new Unresolved(status.unresolved);
+    if (status.heads.length === 0 && wasStored) {
+      // A save that arrived just after the delete has left changes without their history.
+      if (status.exists) await this.#keyspace.delete(this.#name, { context: status.context });
+      throw new NotFound("the document was deleted");
+    }
+    if (!status.heads.every((hash) => this.has(hash))) {
+      const incoming = await this.#key.fetch(this.#doc, this.#fetched, status);
+      const before = this.heads;
+      this.#backend.loadIncremental(incoming);
+      // The answer may be the whole document.
+      const added = before.length === 0 ? incoming : this.since(before);
+      if (added.length > 0) this.#handlers.onChanges(added);
+      if (!status.heads.every((hash) => this.has(hash))) throw new Unresolved("the key changed while it was read");
+    }
+    this.#fetched = status.heads;
+    return status;
+  }
+
+  /** Acknowledges the whole document, including relayed changes, on which those of its own clients may depend. */
+  async save(status: Status): Promise<void> {
+    const { heads } = this;
+    const changes = readChanges(this.#backend.saveSince(status.heads));
+    if (changes.length === 0 && this.isAcknowledged) return;
+    try {
+      await this.#key.replicate(changes, status);
+    } catch (error) {
+      // The reason may be that the key has just been deleted.
+      if (error instanceof InvalidValue) await this.pull();
+      throw error;
+    }
+    // The plugin accepts some invalid changes, and then leaves them out of the document.
+    const after = changes.length > 0 ? await this.pull() : undefined;
+    if (after) {
+      const absent = this.#hashesSince(after.heads);
+      if (heads.some((hash) => absent.has(hash))) throw quarantined();
+    }
+    this.acknowledge(heads);
+    if (after?.isFoldDue) await this.#key.fold(undefined);
+  }
+
+  /** Lets the cluster decide which of these changes enter the document. Returns why some did not. */
+  async store(changes: Change[]): Promise<Error | undefined> {
+    const status = await this.pull();
+    // Their dependencies go first.
+    await this.save(status);
+    const refusal = await this.#key.writeAcceptable(
+      changes.filter(({ hash }) => !this.has(hash)),
+      status,
+    );
+    await this.save(await this.pull());
+    return changes.every(({ hash }) => this.has(hash)) ? undefined : (refusal ?? quarantined());
+  }
+
+  free(): void {
+    this.#backend.free();
+  }
+
+  #hashesSince(heads: Automerge.Heads): Set<string> {
+    return new Set(this.#backend.getChangesMeta(heads).map(({ hash }) => hash));
+  }
+}
+
+function quarantined(): InvalidValue {
+  return new InvalidValue("the cluster has quarantined a change; the query `?problems` says why");
+}

@@ -1,0 +1,85 @@
+// A scripted node with an `automerge` keyspace that holds one document, and an `lww` keyspace that holds one partition.
+
+import { EventEmitter, once } from "node:events";
+import type { TestContext } from "node:test";
+import * as Automerge from "@automerge/automerge";
+import type { GatewayOptions } from "../src/gateway.js";
+import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
+import * as wire from "../src/generated/merganser/v1/kv.js";
+import { answer, failure, found, scripted, written } from "./node.js";
+
+const NO_QUORUM = failure({ notEnoughReplicas: {} });
+
+export type Fields = Record<string, number | Uint8Array>;
+
+export class AutomergeNode {
+  doc: Automerge.Doc<Fields> | undefined;
+  readonly relay = new Map<string, Buffer>();
+  /** A write that misses its quorum can still be read. One that is lost cannot. */
+  writes: "succeed" | "miss-quorum" | "lost" = "succeed";
+  isReadable = true;
+  failures = 0;
+  readonly errors: Error[] = [];
+  readonly #events = new EventEmitter().setMaxListeners(0);
+  readonly #versions: Record<string, number> = { documents: 0, relay: 0 };
+
+  async connect(t: TestContext): Promise<GatewayOptions> {
+    const db = await scripted(
+      t,
+      {
+        describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: "lww" } } }),
+        watch: (request) => this.#watch(request),
+        query: ({ path }) => (this.isReadable ? this.#query(String(path)) : this.#fail()),
+        apply: ({ op }) => this.#apply(op),
+        put: ({ sortKey, value }) => {
+          this.relay.set(String(sortKey), value);
+          return this.#changed("relay");
+        },
+        delete: ({ sortKey }) => {
+          this.relay.delete(String(sortKey));
+          return this.#changed("relay");
+        },
+      },
+      { attemptsMax: 1 },
+    );
+    const onError = (error: Error) => this.errors.push(error);
+    return { documents: db.keyspace("documents"), relay: db.keyspace("relay"), onError };
+  }
+
+  #query(path: string): object {
+    const { doc } = this;
+    if (!doc) return wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND });
+    return answer(path === "?status" ? JSON.stringify({ heads: Automerge.getHeads(doc) }) : Automerge.save(doc));
+  }
+
+  #apply(operation: Buffer): object {
+    if (this.writes === "lost") return this.#fail();
+    if (operation.includes("refused")) return failure({ invalidValue: { kind: "too-large" } });
+    if (String(operation) !== "fold") this.doc = Automerge.loadIncremental(this.doc ?? Automerge.init(), operation);
+    const reply = this.#changed("documents");
+    return this.writes === "succeed" ? reply : this.#fail();
+  }
+
+  #fail(): object {
+    this.failures++;
+    return NO_QUORUM;
+  }
+
+  #changed(keyspace: string): object {
+    this.#versions[keyspace]++;
+    this.#events.emit(keyspace);
+    return written();
+  }
+
+  async #watch({ keyspace, key, cursor, waitMs }: wire.WatchRequest): Promise<object> {
+    if (waitMs !== 0 && String(cursor) === String(this.#versions[keyspace])) await once(this.#events, keyspace);
+    const next = Buffer.from(String(this.#versions[keyspace]));
+    const entries = keyspace === "relay" ? this.relay : new Map([["", next]]);
+    const items = [...entries].map(([sortKey, value]) => ({
+      key,
+      sortKey: Buffer.from(sortKey),
+      reply: found([""], { siblings: [wire.Sibling.create({ value })] }),
+    }));
+    return wire.WatchReply.create({ items, cursor: next, reset: true, listingDone: true });
+  }
+}

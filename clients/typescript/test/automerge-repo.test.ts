@@ -1,0 +1,184 @@
+// Stock automerge-repo clients, against gateways on a scripted node.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import type { AddressInfo } from "node:net";
+import { test, type TestContext } from "node:test";
+import * as Automerge from "@automerge/automerge";
+import { cbor, type DocHandle, generateAutomergeUrl, Repo, type StorageId } from "@automerge/automerge-repo";
+import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket";
+import { WebSocket, WebSocketServer } from "ws";
+import { readChanges } from "../src/automerge-chunks.js";
+import { AutomergeRepoAdapter, type AutomergeRepoConnectOptions } from "../src/automerge-repo.js";
+import { InvalidValue } from "../src/index.js";
+import { AutomergeNode, type Fields } from "./automerge-repo-node.js";
+import { until } from "./room-node.js";
+
+const DOCUMENT = generateAutomergeUrl();
+const NEVER_MS = 3_600_000;
+
+type Handle = DocHandle<Fields>;
+
+const set = (handle: Handle, field: string, value: Fields[string] = 1) => handle.change((doc) => (doc[field] = value));
+
+function acknowledged(handle: Handle): string[] {
+  const heads = handle.getSyncInfo("merganser:documents" as StorageId)?.lastHeads;
+  return heads?.length ? Object.keys(handle.view(heads).doc()) : [];
+}
+
+function messagesOf(handle: Handle): Record<string, unknown>[] {
+  const messages: Record<string, unknown>[] = [];
+  handle.on("ephemeral-message", ({ message }) => messages.push(message as Record<string, unknown>));
+  return messages;
+}
+
+function nodeWithDocument(): AutomergeNode {
+  const node = new AutomergeNode();
+  node.doc = Automerge.from({ tea: 1 });
+  return node;
+}
+
+async function serve(t: TestContext, node: AutomergeNode) {
+  const server = new WebSocketServer({ host: "127.0.0.1", port: 0 });
+  await once(server, "listening");
+  const url = `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const networks: WebSocketClientAdapter[] = [];
+  const close = async (): Promise<void> => {
+    // A client whose socket the server closes would keep a timer for reconnecting.
+    for (const network of networks) if (network.socket) network.disconnect();
+    await rooms.close();
+    server.close();
+  };
+  t.after(close);
+  const rooms = new AutomergeRepoAdapter(await node.connect(t));
+  const accept = (options?: AutomergeRepoConnectOptions) => {
+    server.once("connection", (socket) => rooms.connect(socket, options));
+    return url;
+  };
+  const connect = async (options?: AutomergeRepoConnectOptions, repo = new Repo()) => {
+    const network = new WebSocketClientAdapter(accept(options), NEVER_MS);
+    networks.push(network);
+    repo.networkSubsystem.addNetworkAdapter(network);
+    await until(() => network.remotePeerId);
+    return { repo, network };
+  };
+  const open = async (options?: AutomergeRepoConnectOptions) => (await connect(options)).repo.find<Fields>(DOCUMENT);
+  return { rooms, accept, connect, open, close };
+}
+
+test("headers are read as Automerge reads them", () => {
+  const doc = Automerge.change(Automerge.from({ text: "x".repeat(300) }), "note", (doc) =>
+    Automerge.splice(doc, ["text"], 5, 250, "new"),
+  );
+  for (const bytes of Automerge.getAllChanges(doc)) {
+    const { hash, deps, ops } = Automerge.decodeChange(bytes);
+    assert.deepEqual(readChanges(bytes), [{ bytes, hash, dependencies: deps, operations: ops.length }]);
+    assert.throws(() => readChanges(bytes.subarray(0, -1)), InvalidValue);
+  }
+});
+
+test("a new document is stored, not announced, and unloaded", async (t) => {
+  const node = new AutomergeNode();
+  const { rooms, connect } = await serve(t, node);
+  const [author, bystander] = [await connect(), await connect()];
+  const handle = author.repo.create<Fields>({ tea: 1 });
+  await until(() => acknowledged(handle).includes("tea") && node.relay.size === 1);
+  assert.deepEqual([{ ...node.doc }, bystander.repo.handles], [{ tea: 1 }, {}]);
+  author.network.disconnect();
+  await until(() => rooms.size === 0 && node.relay.size === 0);
+});
+
+for (const writes of ["lost", "miss-quorum"] as const) {
+  test(`edits cross gateways, but are not acknowledged (${writes})`, async (t) => {
+    const node = nodeWithDocument();
+    const [one, other] = [await (await serve(t, node)).open(), await (await serve(t, node)).open()];
+    const messages = messagesOf(other);
+    node.writes = writes;
+    set(one, "milk");
+    await until(() => other.doc().milk && node.failures >= 2);
+    await until(() => {
+      one.broadcast({ cursor: 3 });
+      return messages[0]?.cursor === 3;
+    });
+    const late = await (await serve(t, node)).open();
+    assert.ok(![one, other, late].flatMap(acknowledged).includes("milk"));
+    node.writes = "succeed";
+    await until(() => [one, other, late].every((handle) => acknowledged(handle).includes("milk")));
+    assert.deepEqual({ ...node.doc }, { tea: 1, milk: 1 });
+  });
+}
+
+test("a refused change reaches nobody, and closing saves the others", async (t) => {
+  const node = nodeWithDocument();
+  const { open, close } = await serve(t, node);
+  const typist = await open();
+  const senders: Handle[] = [];
+  for (const [options, field, value] of [
+    [{}, "photo", randomBytes(1_200_000)],
+    [{}, "refused", randomBytes(40_000)],
+    [{ readOnly: true }, "eggs", 1],
+    [{ access: () => "read" as const }, "eggs", 1],
+  ] as const) {
+    const sender = await open(options);
+    const messages = messagesOf(sender);
+    set(sender, field, value);
+    await until(() => messages[0]?.merganser === "refused");
+    senders.push(sender);
+  }
+  set(typist, "milk");
+  await until(() => senders.every((sender) => sender.doc().milk));
+  await close();
+  for (const doc of [node.doc, typist.doc()]) assert.deepEqual({ ...doc }, { tea: 1, milk: 1 });
+  assert.deepEqual(
+    node.errors.map(({ name }) => name),
+    ["TooLarge", "InvalidValue"],
+  );
+});
+
+test("only a missing or forbidden document is unavailable", async (t) => {
+  await assert.rejects((await serve(t, new AutomergeNode())).open(), /unavailable/);
+  const node = nodeWithDocument();
+  const { open } = await serve(t, node);
+  await assert.rejects(open({ access: () => Promise.resolve("none") }), /unavailable/);
+  node.isReadable = false;
+  const opening = open();
+  await until(() => node.failures >= 2);
+  node.isReadable = true;
+  assert.deepEqual({ ...(await opening).doc() }, { tea: 1 });
+});
+
+test("a deleted document is not restored, even by a reconnect", async (t) => {
+  const node = nodeWithDocument();
+  const { rooms, connect } = await serve(t, node);
+  const { repo, network } = await connect();
+  const handle = await repo.find<Fields>(DOCUMENT);
+  const messages = messagesOf(handle);
+  node.doc = undefined;
+  set(handle, "milk");
+  await until(() => messages[0]?.merganser === "deleted");
+  network.disconnect();
+  await connect({}, repo);
+  await until(() => messages[1]?.merganser === "deleted");
+  assert.deepEqual([node.doc, rooms.size], [undefined, 0]);
+});
+
+test("expiry and bad messages close the socket", async (t) => {
+  const { accept } = await serve(t, nodeWithDocument());
+  const [, data] = Automerge.generateSyncMessage(Automerge.init(), Automerge.initSyncState());
+  const request = { type: "request", senderId: "tab", documentId: DOCUMENT.split(":")[1], data };
+  for (const [options, message, code] of [
+    [{ expiresAt: Date.now() + 100 }, request, 4000],
+    [{ access: () => Promise.reject(new Error("no database")) }, request, 1013],
+    [{}, null, 4400],
+    [{}, { ...request, data: Uint8Array.of(1) }, 4400],
+    [{}, { ...request, documentId: "not an id" }, 4400],
+  ] as const) {
+    const socket = new WebSocket(accept(options));
+    socket.on("open", () => {
+      socket.send(cbor.encode({ type: "join", senderId: "tab" }));
+      socket.send(cbor.encode(message));
+    });
+    assert.equal((await once(socket, "close"))[0], code);
+  }
+});
