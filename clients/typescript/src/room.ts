@@ -2,7 +2,7 @@
 
 import type { Awareness } from "y-protocols/awareness";
 import { type Disconnect, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
-import { Closed, Overloaded, Uncertain } from "./errors.js";
+import { Closed, InvalidArgument, InvalidValue, Overloaded, Uncertain } from "./errors.js";
 import { Gateway } from "./gateway.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
 import { YjsRemote } from "./yjs.js";
@@ -46,6 +46,7 @@ export class Room {
   #relay: RoomRelay | undefined;
   #adoption: NodeJS.Timeout | undefined;
   #isHurrying = false;
+  #isFlushDue = false;
   #end: Disconnect | undefined;
   #closing: Promise<void> | undefined;
 
@@ -66,7 +67,7 @@ export class Room {
       isRelayed: (origin) => origin instanceof Relayed,
       onRemoved: () => void this.close(REMOVED),
       onError: (error) => {
-        gateway.report(error, name);
+        gateway.report(withPolicyHint(error, gateway.documents.name), name);
         if (this.#remote.status === "closed") void this.close(UNAVAILABLE);
       },
     });
@@ -142,15 +143,25 @@ export class Room {
     if (origin === this.#remote) return;
     if (origin instanceof Relayed) {
       clearTimeout(this.#adoption);
-      this.#adoption = setTimeout(() => this.requestSave(), ADOPT_MS);
+      this.#adoption = setTimeout(() => void this.#hurry(), ADOPT_MS);
       return;
     }
     const isRelayed = this.#relay?.add(update, this.requestSave());
-    if (isRelayed || !this.#relay?.hasPeers || this.#isHurrying) return;
-    // The other gateways can get this edit only from the stored document.
-    this.#isHurrying = true;
-    void this.flush().then(() => (this.#isHurrying = false));
+    // An edit that does not fit the relay reaches the other gateways only through the stored document.
+    if (!isRelayed && this.#relay?.hasPeers) void this.#hurry();
   };
+
+  /** Writes what the cluster lacks without waiting for the pace, with one flush at a time. */
+  async #hurry(): Promise<void> {
+    this.#isFlushDue = true;
+    if (this.#isHurrying) return;
+    this.#isHurrying = true;
+    while (this.#isFlushDue) {
+      this.#isFlushDue = false;
+      await this.flush();
+    }
+    this.#isHurrying = false;
+  }
 
   async #save(): Promise<void> {
     while (this.#completed < this.#requested && !this.#end) {
@@ -171,4 +182,12 @@ export class Room {
   #endIfRefused(error: unknown): void {
     if (!(error instanceof Uncertain)) void this.close(UNAVAILABLE);
   }
+}
+
+/** Names and updates are checked before they are sent, so a node that finds one invalid hints at the wrong keyspace. */
+function withPolicyHint(error: Error, keyspace: string): Error {
+  const message = `${error.message}; does the keyspace ${keyspace} have the policy yjs?`;
+  if (error instanceof InvalidArgument) return new InvalidArgument(message, { problem: error.problem });
+  if (error instanceof InvalidValue) return new InvalidValue(message, { problem: error.problem });
+  return error;
 }

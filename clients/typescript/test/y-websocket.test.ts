@@ -48,8 +48,8 @@ test("edits and presence cross gateways, and either saves them", async (t) => {
   await until(() => ben.text.toJSON() === "hello" && seesAda());
   ada.provider.disconnect();
   await until(() => !seesAda());
-  ben.provider.disconnect();
   await until(() => node.text === "hello");
+  ben.provider.disconnect();
   node.cutOff.clear();
   await until(() => node.relay.size === 0);
   assert.deepEqual(node.errors, []);
