@@ -1,0 +1,133 @@
+// Keeps a tab's copy of the cards in local storage, and syncs it with the store, one request at a time.
+
+import { type Board, type Discard, parseBoard, type Save, type Version } from "../model";
+
+const RETRY_MS = 2000;
+const REQUEST_TIMEOUT_MS = 30_000;
+
+interface Copy {
+  /** What the user sees. */
+  board: Board;
+  /** The version on which the user's edits were made. */
+  base: Version;
+  isEdited?: boolean;
+  /** A save that may have been stored. It must be repeated unchanged before newer edits are sent. */
+  sending?: Save;
+}
+
+/** The request would fail again. */
+export class Refused extends Error {}
+
+export class CardSync {
+  discards: Discard[] = [];
+  error: Error | undefined;
+  onChange = () => {};
+
+  readonly #storageKey: string;
+  #copy: Copy | null;
+  #watch: EventSource | undefined;
+  #isOutdated = true;
+  #isTyping = false;
+  #isSyncing = false;
+
+  constructor(storageKey: string) {
+    this.#storageKey = storageKey;
+    this.#copy = JSON.parse(localStorage.getItem(storageKey) ?? "null");
+  }
+
+  get board(): Board | undefined {
+    return this.#copy?.board;
+  }
+
+  get hasUnsavedEdits(): boolean {
+    return Boolean(this.#copy?.isEdited || this.#copy?.sending);
+  }
+
+  setOnline(isOnline: boolean): void {
+    this.#watch?.close();
+    this.#watch = undefined;
+    if (!isOnline) return;
+    this.#watch = new EventSource("/cards/changes");
+    this.#watch.onmessage = this.#watch.onerror = () => this.#refresh();
+    this.#refresh();
+  }
+
+  /** While a card's text is being edited, the base must stay. With a newer one, the text would replace unseen edits. */
+  setTyping(isTyping: boolean): void {
+    this.#isTyping = isTyping;
+    if (!isTyping) this.#refresh();
+  }
+
+  edit(change: (board: Board) => void): void {
+    if (!this.#copy) return;
+    const board = structuredClone(this.#copy.board);
+    change(board);
+    this.#keep({ ...this.#copy, board, isEdited: true });
+    this.#refresh();
+  }
+
+  /** Drops the local copy with its unsaved edits. */
+  reset(): void {
+    this.#keep(null);
+    this.#refresh();
+  }
+
+  #keep(copy: Copy | null): void {
+    localStorage.setItem(this.#storageKey, JSON.stringify(copy));
+    this.#copy = copy;
+    this.onChange();
+  }
+
+  #refresh(): void {
+    this.#isOutdated = true;
+    if (!this.#isSyncing) void this.#sync();
+  }
+
+  async #sync(): Promise<void> {
+    this.#isSyncing = true;
+    while (this.#watch && (this.hasUnsavedEdits || this.#isOutdated)) {
+      try {
+        if (this.#copy && this.hasUnsavedEdits) await this.#save(this.#copy);
+        else await this.#read();
+        this.error = undefined;
+      } catch (error) {
+        this.error = error as Error;
+        this.#isOutdated = true;
+      }
+      this.onChange();
+      if (this.error instanceof Refused) break;
+      if (this.error) await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+    }
+    this.#isSyncing = false;
+  }
+
+  async #save({ board, base, sending }: Copy): Promise<void> {
+    if (!sending) {
+      sending = { requestId: crypto.randomUUID().replaceAll("-", ""), board, base };
+      this.#keep({ board, base, sending });
+    }
+    const headers = { "Content-Type": "application/json" };
+    const sent = await request<Version>("/cards", { method: "PUT", headers, body: JSON.stringify(sending) });
+    // The reply's context stands for the board that was sent, on which any newer edits were made.
+    if (this.#copy?.sending === sending) this.#keep({ ...this.#copy, base: sent, sending: undefined });
+  }
+
+  async #read(): Promise<void> {
+    this.#isOutdated = false;
+    const [base, discards] = await Promise.all([
+      request<Version>(`/cards?context=${encodeURIComponent(this.#copy?.base.context ?? "")}`),
+      request<Discard[]>("/cards/discards"),
+    ]);
+    // An edit that was made meanwhile belongs to the old base. Another read follows it.
+    if (this.hasUnsavedEdits || this.#isTyping || !this.#watch) return;
+    this.discards = discards;
+    this.#keep({ board: parseBoard(base.value), base });
+  }
+}
+
+async function request<Reply>(url: string, options?: RequestInit): Promise<Reply> {
+  const response = await fetch(url, { ...options, cache: "no-store", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+  if (response.ok) return response.json();
+  const message = await response.text();
+  throw response.status < 500 ? new Refused(message) : new Error(message);
+}

@@ -1,0 +1,54 @@
+// The section of the cards: its status, its notices and the columns.
+
+import { useLayoutEffect, useState } from "preact/hooks";
+import { CardSync, Refused } from "./card-sync";
+import { Columns } from "./columns";
+import { Status } from "./status";
+import type { User } from "./user";
+
+export function Cards({ user, isOnline }: { user: User; isOnline: boolean }) {
+  const [sync] = useState(() => new CardSync(`board-cards/${user.name}`));
+  const [, setRenders] = useState(0);
+  const update = () => setRenders((count) => count + 1);
+  useLayoutEffect(() => {
+    sync.onChange = update;
+    sync.setOnline(isOnline);
+  }, [isOnline]);
+
+  const dismissedKey = `board-dismissed/${user.name}`;
+  const dismissed: string[] = JSON.parse(localStorage.getItem(dismissedKey) ?? "[]");
+  const messages = sync.discards.filter(({ id }) => !dismissed.includes(id)).flatMap(({ messages }) => messages);
+  function dismiss() {
+    localStorage.setItem(dismissedKey, JSON.stringify(sync.discards.map(({ id }) => id)));
+    update();
+  }
+
+  const { board, error, hasUnsavedEdits } = sync;
+  return (
+    <section aria-label="Cards">
+      <header>
+        <h2>Cards</h2>
+        <Status isOnline={isOnline} isConnected={board !== undefined && !error} hasUnsavedEdits={hasUnsavedEdits} />
+      </header>
+      {board && <Columns board={board} sync={sync} />}
+      <p class="hint">Drag a card, or focus it and press the arrow keys. Click it or press Enter to edit.</p>
+      {isOnline && error && (
+        <div role="alert">
+          <p>The cards cannot be synced: {error.message}</p>
+          {error instanceof Refused && <button onClick={() => sync.reset()}>Drop this tab’s copy</button>}
+        </div>
+      )}
+      {messages.length > 0 && (
+        <div role="alert">
+          <div>
+            <strong>Discarded because of a concurrent edit</strong>
+            {messages.map((message) => (
+              <p>{message}</p>
+            ))}
+          </div>
+          <button onClick={dismiss}>Dismiss</button>
+        </div>
+      )}
+    </section>
+  );
+}

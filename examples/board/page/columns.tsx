@@ -1,0 +1,151 @@
+// The columns, in which the user adds, edits, deletes and moves cards. Each action is a plain change of an array.
+
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type Board, type Card, type Column, COLUMNS, findCard, TITLES } from "../model";
+import type { CardSync } from "./card-sync";
+
+const TEXT_LENGTH_MAX = 200;
+const DRAG_TYPE = "application/x-card";
+
+export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
+  const [editedId, setEditedId] = useState<string>();
+  const [drop, setDrop] = useState<{ column: Column; index: number }>();
+
+  // An element loses the focus when it is moved or replaced.
+  const focusId = useRef<string | undefined>(undefined);
+  useLayoutEffect(() => {
+    if (focusId.current) document.getElementById(focusId.current)?.focus();
+    focusId.current = undefined;
+  });
+
+  function add(column: Column, input: HTMLInputElement) {
+    const text = input.value.trim();
+    if (text) sync.edit((board) => board[column].push({ id: crypto.randomUUID(), text }));
+    input.value = "";
+  }
+
+  /** Replaces a card, or deletes it if no replacement is given. */
+  function replace(id: string, ...replacement: Card[]) {
+    sync.edit((board) => {
+      const found = findCard(board, id);
+      if (found) board[found.column].splice(found.index, 1, ...replacement);
+    });
+  }
+
+  /** Moves a card in front of the one that now has this index. */
+  function move(id: string, column: Column | undefined, index: number) {
+    if (!column || index < 0) return;
+    focusId.current = id;
+    sync.edit((board) => {
+      const from = findCard(board, id);
+      if (!from) return;
+      const [card] = board[from.column].splice(from.index, 1);
+      board[column].splice(from.column === column && from.index < index ? index - 1 : index, 0, card);
+    });
+  }
+
+  function moveByKey(event: KeyboardEvent, id: string, column: Column, index: number) {
+    if (event.key === "ArrowUp") move(id, column, index - 1);
+    else if (event.key === "ArrowDown") move(id, column, index + 2);
+    else if (event.key === "ArrowLeft") move(id, COLUMNS[COLUMNS.indexOf(column) - 1], index);
+    else if (event.key === "ArrowRight") move(id, COLUMNS[COLUMNS.indexOf(column) + 1], index);
+    else return;
+    event.preventDefault();
+  }
+
+  function startEditing({ id }: Card) {
+    focusId.current = id;
+    setEditedId(id);
+    sync.setTyping(true);
+  }
+
+  function finishEditing(card: Card, text: string) {
+    if (text && text !== card.text) replace(card.id, { ...card, text });
+    setEditedId(undefined);
+    sync.setTyping(false);
+  }
+
+  const editor = (card: Card) => (
+    <input
+      id={card.id}
+      aria-label="Card text"
+      defaultValue={card.text}
+      maxLength={TEXT_LENGTH_MAX}
+      onFocus={(event) => event.currentTarget.select()}
+      onBlur={(event) => finishEditing(card, event.currentTarget.value.trim())}
+      onKeyDown={(event) => {
+        if (event.isComposing || (event.key !== "Enter" && event.key !== "Escape")) return;
+        if (event.key === "Escape") event.currentTarget.value = card.text;
+        event.preventDefault();
+        focusId.current = card.id;
+        event.currentTarget.blur();
+      }}
+    />
+  );
+
+  const item = (card: Card, column: Column, index: number) => (
+    <li
+      key={card.id}
+      class={drop?.column === column && drop.index === index ? "drop-before" : ""}
+      draggable={card.id !== editedId}
+      onDragStart={(event) => event.dataTransfer?.setData(DRAG_TYPE, card.id)}
+    >
+      {card.id === editedId ? (
+        editor(card)
+      ) : (
+        <button
+          id={card.id}
+          class="text"
+          onClick={() => startEditing(card)}
+          onKeyDown={(event) => moveByKey(event, card.id, column, index)}
+        >
+          {card.text}
+        </button>
+      )}
+      <button class="delete" aria-label={`Delete ${card.text}`} onClick={() => replace(card.id)} />
+    </li>
+  );
+
+  return (
+    <div class="columns">
+      {COLUMNS.map((column) => (
+        <section
+          key={column}
+          aria-label={TITLES[column]}
+          onDragOver={(event) => {
+            if (!event.dataTransfer?.types.includes(DRAG_TYPE)) return;
+            event.preventDefault();
+            setDrop({ column, index: cardsAbove(event.currentTarget, event.clientY) });
+          }}
+          onDragLeave={() => setDrop(undefined)}
+          onDrop={(event) => {
+            const id = event.dataTransfer?.getData(DRAG_TYPE);
+            if (!id) return;
+            event.preventDefault();
+            move(id, column, cardsAbove(event.currentTarget, event.clientY));
+            setDrop(undefined);
+          }}
+        >
+          <h3>
+            {TITLES[column]} <span>{board[column].length}</span>
+          </h3>
+          <ul>{board[column].map((card, index) => item(card, column, index))}</ul>
+          <input
+            class={drop?.column === column && drop.index === board[column].length ? "drop-before" : ""}
+            aria-label="Add a card"
+            placeholder="+ Add a card"
+            maxLength={TEXT_LENGTH_MAX}
+            onKeyDown={(event) => {
+              if (event.key === "Enter" && !event.isComposing) add(column, event.currentTarget);
+            }}
+          />
+        </section>
+      ))}
+    </div>
+  );
+}
+
+function cardsAbove(column: Element, y: number): number {
+  const boxes = Array.from(column.querySelectorAll("li"), (card) => card.getBoundingClientRect());
+  return boxes.filter(({ top, height }) => top + height / 2 < y).length;
+}

@@ -1,0 +1,51 @@
+// Describes discarded edits from the conflict log. A put's reply would reach only the later writer, and can be lost.
+
+import type { ConflictEntry, Keyspace } from "merganser";
+import { type Board, COLUMNS, type Discard, findCard, parseBoard, TITLES } from "../model";
+
+const ENTRIES_MAX = 5;
+
+export async function recentDiscards(cards: Keyspace, key: string): Promise<Discard[]> {
+  const discards: Discard[] = [];
+  for await (const { id } of cards.conflicts.log(key)) {
+    const messages = describe(await cards.conflicts.entry(id));
+    if (messages.length === 0) messages.push("One of two conflicting changes, such as two moves of a card.");
+    discards.push({ id, messages });
+    if (discards.length === ENTRIES_MAX) break;
+  }
+  return discards;
+}
+
+/** Lists the changes that one side made to the base, and that the merged board lacks. */
+function describe({ ancestors, inputs, answer }: ConflictEntry): string[] {
+  const base = toBoard(ancestors.at(0)?.contents.at(0));
+  const merged = toBoard(answer?.content);
+  if (!base || !merged) return [];
+
+  const messages: string[] = [];
+  for (const input of inputs) {
+    const side = toBoard(input.content);
+    if (!side) continue;
+    for (const column of COLUMNS) {
+      for (const { id, text } of base[column]) {
+        const wanted = findCard(side, id);
+        const kept = findCard(merged, id);
+        if (!wanted) {
+          if (kept) messages.push(`Deleting “${text}”.`);
+          continue;
+        }
+        if (wanted.text !== text && wanted.text !== kept?.text) {
+          messages.push(`Changing “${text}” to “${wanted.text}”.`);
+        }
+        if (wanted.column !== column && wanted.column !== kept?.column) {
+          messages.push(`Moving “${text}” to “${TITLES[wanted.column]}”.`);
+        }
+      }
+    }
+  }
+  return messages;
+}
+
+function toBoard(content: { value: Buffer } | undefined): Board | undefined {
+  return content && parseBoard(content.value.toString());
+}
