@@ -19,13 +19,17 @@ function fail(message: string): never {
   process.exit(1);
 }
 
-const tls = MERGANSER_TLS === "none" ? undefined : MERGANSER_TLS;
-const db = await connect(MERGANSER_NODE, { tls }).catch((error: Error) =>
+function cannotConnect(error: Error): never {
   fail(
     `Cannot connect to a cluster at ${MERGANSER_NODE}: ${error.message}\n` +
       "Start `merganser dev` in this directory, or set MERGANSER_NODE and MERGANSER_TLS.",
-  ),
-);
+  );
+}
+
+const tls = MERGANSER_TLS === "none" ? undefined : MERGANSER_TLS;
+const db = await connect(MERGANSER_NODE, { tls }).catch(cannotConnect);
+// Only a request shows whether a cluster runs.
+await db.listKeyspaces().catch(cannotConnect);
 
 async function keyspace(name: string, policy: string): Promise<Keyspace> {
   await db
