@@ -39,6 +39,13 @@ export class Stored {
     this.deletions.addAll(ds);
   }
 
+  /** Returns whether these, taken together, have all of its edits. */
+  isWithin(...others: Stored[]): boolean {
+    const structs = new IdSet(...others.map((other) => other.structs));
+    const deletions = new IdSet(...others.map((other) => other.deletions));
+    return structs.hasAll(this.structs) && deletions.hasAll(this.deletions);
+  }
+
   /** Returns the parts of an update that are not stored. */
   missing({ structs, ds }: Decoded): Part[] {
     return [...structParts(structs, this.structs), ...deletionParts(ds, this.deletions)];

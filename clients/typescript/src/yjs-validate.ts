@@ -2,7 +2,7 @@
 
 import * as Y from "yjs";
 import { InvalidValue } from "./errors.js";
-import { firstEndingAfter, type Ids } from "./yjs-ids.js";
+import { firstEndingAfter, type Ids, IdSet } from "./yjs-ids.js";
 import { byClient, decode, type Part, referencesOf, type Struct, structParts } from "./yjs-parts.js";
 import { idsOf } from "./yjs-updates.js";
 
@@ -23,12 +23,19 @@ export function validate(doc: Y.Doc, update: Uint8Array): { structs: Part[]; del
         end = clock + len;
       }
     }
+    const deleted = new IdSet(ds);
+    for (const struct of structs) {
+      // The sender's `UndoManager` keeps a paste that was refused and undone. This document will drop it.
+      if (doc.gc && struct instanceof Y.Item && deleted.has(struct.id.client, struct.id.clock, struct.length)) {
+        if (!(struct.content instanceof Y.ContentType)) struct.content = new Y.ContentDeleted(struct.length);
+      }
+    }
     const parts = structParts(structs, idsOf(doc, new Set(structs.map(({ id }) => id.client))));
     const nesting = new Nesting(doc, parts);
     for (const struct of new Set(parts.map((part) => part.struct))) {
       if (struct instanceof Y.Item) checkItem(struct, nesting);
     }
-    return { structs: parts, deleted: ds };
+    return { structs: parts, deleted };
   } catch (cause) {
     throw new InvalidValue(`the Yjs update is invalid: ${(cause as Error).message}`, { cause });
   }

@@ -29,6 +29,7 @@ export interface State {
   /** The whole document, or at least what the previous state lacked. */
   updates: (Decoded & { bytes: Uint8Array })[];
   isWhole: boolean;
+  context: Uint8Array | undefined;
   /** Whether the key was deleted or has expired. It may have been written again since. */
   wasRemoved: boolean;
   unresolved: string | undefined;
@@ -163,6 +164,7 @@ export class DocumentWatch {
       stored,
       updates,
       isWhole: true,
+      context: reply?.context,
       wasRemoved: false,
       unresolved: entry?.unresolved,
       isPending,

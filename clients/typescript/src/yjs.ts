@@ -8,8 +8,10 @@ import { abortError, wait } from "./abort.js";
 import {
   Closed,
   InvalidArgument,
+  InvalidContext,
   InvalidValue,
   MerganserError,
+  Stale,
   TooLarge,
   Unavailable,
   Uncertain,
@@ -31,6 +33,7 @@ const BATCH_MS_MAX = 3_600_000;
 const WAIT_MS = 30_000;
 /** A document that is edited without a pause must not keep `close` from returning. */
 const CLOSING_FLUSHES_MAX = 4;
+const EMPTY_UPDATE = Uint8Array.of(0, 0);
 const PAUSE_MS = 100;
 const PAUSE_MAX_MS = 5000;
 
@@ -81,6 +84,10 @@ export class YjsRemote {
   #stored = new Stored();
   /** A write whose outcome is unknown. The watch may deliver it although only one replica has it. */
   #uncertain: Uint8Array | undefined;
+  /** The edits of the latest write, by which its echo is recognized. */
+  #written = new Stored();
+  /** The context of a read with other writers' edits. Their write may have missed its quorum. */
+  #unconfirmed: Uint8Array | undefined;
   /** The updates that waited for a dependency after the latest transaction. */
   #waiting: Uint8Array[];
   #isRemoved = false;
@@ -92,6 +99,7 @@ export class YjsRemote {
   #lastNumber = 0;
   #lastEdit = 0;
   #lastFlush = 0;
+  #lastSaved = 0;
   #acknowledged = 0;
   #refusal: { number: number; error: Error } | undefined;
 
@@ -167,10 +175,14 @@ export class YjsRemote {
     await this.#acknowledgement(this.#lastFlush, options);
   }
 
-  /** Waits until all that the document holds now is stored. It is like `flush`, but keeps the pace of `batchMs`. */
+  /**
+   * Waits until a write quorum has all that the document holds now. Unlike `flush`, it keeps the pace of `batchMs`, and
+   * covers what was read from the cluster, which can take an empty write.
+   */
   async saved(options: YjsWaitOptions = {}): Promise<void> {
     // An earlier refusal is no answer, because there may be room by now.
-    if (this.#refusal) this.#lastNumber++;
+    if (this.#refusal ?? this.#unconfirmed) this.#lastNumber++;
+    this.#lastSaved = this.#lastNumber;
     await this.#acknowledgement(this.#lastNumber, options);
   }
 
@@ -291,7 +303,7 @@ export class YjsRemote {
   }
 
   /** Applies a state of the key to the document. */
-  #take({ stored, updates, isWhole, wasRemoved, unresolved, isPending }: State): void {
+  #take({ stored, updates, context, isWhole, wasRemoved, unresolved, isPending }: State): void {
     if (wasRemoved && this.#options.onRemoved) {
       this.#isRemoved = true;
       queueMicrotask(this.#options.onRemoved);
@@ -302,6 +314,8 @@ export class YjsRemote {
       throw new Unresolved(`the cluster has not validated the document yet: ${unresolved}`);
     }
     const before = this.#stored;
+    const hasLost = !before.isWithin(stored);
+    if (!stored.isWithin(before, this.#written) || (hasLost && this.#unconfirmed)) this.#unconfirmed = context;
     if (isWhole) {
       for (const { bytes } of updates) this.#apply(Y.diffUpdate(bytes, Y.encodeStateVector(this.doc)));
     } else {
@@ -321,7 +335,7 @@ export class YjsRemote {
       if (!isPending && unresolved !== this.#reportedUnresolved) {
         this.#report(new Unresolved(`the cluster has not merged all edits of the document: ${unresolved}`));
       }
-    } else if (!stored.structs.hasAll(before.structs) || !stored.deletions.hasAll(before.deletions)) {
+    } else if (hasLost) {
       // The cluster has less than before, as after a restore. Refused edits wait for the next edit, though.
       this.#lastNumber++;
       if (!this.#refusal) this.#setDue();
@@ -379,12 +393,34 @@ export class YjsRemote {
   async #sendMissing(): Promise<void> {
     // An update has the same effect however often it arrives, so an uncertain write is simply made again.
     if (this.#uncertain) await this.#write([this.#uncertain]).catch(ignoreRefusal);
+    const context = this.#lastSaved > this.#acknowledged ? this.#unconfirmed : undefined;
     try {
-      await this.#write(updatesFor(missingEdits(this.doc, this.#stored), this.#stored, () => measure(this.doc)));
+      const updates = this.#updatesBeyond(this.#stored);
+      if (context) await this.#writeAndConfirm(updates, context);
+      else await this.#write(updates);
     } catch (error) {
       if (isRefusal(error)) await this.#sendSeparately();
       throw error;
     }
+  }
+
+  #updatesBeyond(known: Stored): Uint8Array[] {
+    return updatesFor(missingEdits(this.doc, known), this.#stored, () => measure(this.doc));
+  }
+
+  /** An operation with a read's context replicates a state that includes what was read. */
+  async #writeAndConfirm(updates: Uint8Array[], context: Uint8Array): Promise<void> {
+    const hasOperation = updates.some((update) => update.length <= OPERATION_BYTES_MAX);
+    try {
+      await this.#write(hasOperation ? updates : [...updates, EMPTY_UPDATE], context);
+    } catch (error) {
+      if (!(error instanceof Stale || error instanceof InvalidContext)) throw error;
+      // No reachable replica has what was read, but the document has. A removed key must stay so, though.
+      const { result } = await this.#keyspace.query(this.#key, "?state-vector", { signal: this.#stop.signal });
+      if (!result && this.#options.onRemoved) throw new Unavailable("the Yjs document is missing", false);
+      await this.#write(this.#updatesBeyond(new Stored()));
+    }
+    if (this.#unconfirmed === context) this.#unconfirmed = undefined;
   }
 
   /** Stores the edits that do not depend on refused ones. */
@@ -398,18 +434,20 @@ export class YjsRemote {
     }
   }
 
-  async #write(updates: Uint8Array[]): Promise<void> {
+  async #write(updates: Uint8Array[], context?: Uint8Array): Promise<void> {
     const { signal } = this.#stop;
     for (const update of updates) {
+      const written = decode(update);
+      this.#written = new Stored();
+      this.#written.add(written);
       this.#uncertain = undefined;
       try {
-        if (update.length <= OPERATION_BYTES_MAX) await this.#keyspace.apply(this.#key, update, { signal });
+        if (update.length <= OPERATION_BYTES_MAX) await this.#keyspace.apply(this.#key, update, { context, signal });
         else await this.#keyspace.join(this.#key, update, { signal });
       } catch (error) {
         if (isTemporary(error)) this.#uncertain = update;
         throw error;
       }
-      const written = decode(update);
       this.#stored.bytes += growthOf(this.#stored.missing(written));
       this.#stored.add(written);
     }

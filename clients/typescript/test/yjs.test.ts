@@ -29,6 +29,8 @@ class Node {
   lateFailure: object | undefined;
   /** Whether the state awaits validation. */
   isPending = false;
+  /** Whether writes go to replicas that lack what was read. */
+  isStale = false;
   /** The size of each value that a watch has delivered. */
   readonly delivered: number[] = [];
   readonly writes: { kind: string; bytes: number }[] = [];
@@ -97,7 +99,8 @@ async function start(t: TestContext) {
     {
       watch: (request) => node.watch(request),
       query: () => node.readFailure ?? wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND }),
-      apply: ({ op }) => node.write("apply", op),
+      apply: ({ op, context }) =>
+        context.length > 0 && node.isStale ? failure({ stale: {} }) : node.write("apply", op),
       put: ({ value }) => node.write("put", value),
     },
     { attemptsMax: 1 },
@@ -394,6 +397,22 @@ test("a write that only the watch confirms is not saved", async (t) => {
   await remote.saved();
 });
 
+test("saved confirms what was only read", async (t) => {
+  const { node, open } = await start(t);
+  const state = Buffer.from(updateOf(new Y.Doc(), (doc) => doc.getText().insert(0, "tea")));
+  for (const isStale of [false, true]) {
+    node.change({ state, isStale });
+    const { remote } = open();
+    await remote.loaded();
+    await remote.saved();
+    await remote.saved();
+  }
+  assert.deepEqual(
+    node.writes.map(({ bytes }) => bytes),
+    [2, state.length],
+  );
+});
+
 test("a watch delivers only what is new", async (t) => {
   const { node, open } = await start(t);
   const image = updateOf(new Y.Doc(), (doc) => doc.getMap("files").set("image", new Uint8Array(50_000)));
@@ -522,7 +541,11 @@ test("check refuses what could not be stored", async (t) => {
   assert.throws(() => set("image", new Uint8Array(1_200_000)), errors.TooLarge);
   set("text", new Y.Text("a".repeat(1_200_000)));
   assert.throws(() => set("image", new Uint8Array(800_000)), errors.TooLarge);
-  remote.check(Y.encodeStateAsUpdate(doc));
+  const tab = fork(doc);
+  const history = new Y.UndoManager(tab);
+  tab.getMap("map").set("image", new Uint8Array(3_000_000));
+  history.undo();
+  admit(remote, Y.encodeStateAsUpdate(tab));
   set("text", new Y.Text("b".repeat(1_200_000)));
   await remote.flush();
 });
