@@ -50,13 +50,19 @@ export class MerganserExtension implements hocuspocus.Extension {
       return handleConnection(socket, request, ...rest);
     };
     const createDocument = instance.createDocument.bind(instance);
-    instance.createDocument = async (name, request, ...rest) => {
+    instance.createDocument = async (name, request, socketId, config, context?: MerganserContext) => {
+      const socket = sockets.get(request);
+      // Hocuspocus sends everybody's presence before any hook sees the connection.
+      if (socket && this.#remainingMs(context?.expiresAt, name) === 0) {
+        socket.close(EXPIRED.code, EXPIRED.reason);
+        throw rejection(EXPIRED);
+      }
       try {
-        const document = await createDocument(name, request, ...rest);
+        const document = await createDocument(name, request, socketId, config, context);
         if (this.#room(document).end) throw new Closed("the document is closing; open it again");
         return document;
       } catch (error) {
-        if (error instanceof MerganserError) sockets.get(request)?.close(UNAVAILABLE.code, UNAVAILABLE.reason);
+        if (error instanceof MerganserError) socket?.close(UNAVAILABLE.code, UNAVAILABLE.reason);
         throw error;
       }
     };
@@ -135,15 +141,20 @@ export class MerganserExtension implements hocuspocus.Extension {
     return client;
   }
 
+  /** An invalid time counts as one that has passed. */
+  #remainingMs(expiresAt: unknown, name: string): number | undefined {
+    try {
+      return remainingMs(expiresAt);
+    } catch (error) {
+      this.#rooms.report(error, name);
+      return 0;
+    }
+  }
+
   /** Schedules the connection's expiry. If it may not go on, disconnects it and returns why. */
   #admit(connection: hocuspocus.Connection, { expiresAt }: MerganserContext): Disconnect | undefined {
     const client = this.#client(connection);
-    let ms: number | undefined = 0;
-    try {
-      ms = remainingMs(expiresAt);
-    } catch (error) {
-      this.#rooms.report(error, connection.document.name);
-    }
+    const ms = this.#remainingMs(expiresAt, connection.document.name);
     if (expiresAt !== client.expiresAt && connection.document.hasConnection(connection)) {
       client.expiresAt = expiresAt;
       clearTimeout(client.expiry);

@@ -95,10 +95,10 @@ describe("Hocuspocus", { skip, concurrency: true }, () => {
 
   test("an expired client authenticates again", async (t) => {
     const node = new RoomNode();
-    const lifetimes = [200];
-    const onAuthenticate = () => Promise.resolve({ expiresAt: Date.now() + (lifetimes.pop() ?? Infinity) });
+    const lifetimes = [-1, 500, Infinity];
+    const onAuthenticate = () => Promise.resolve({ expiresAt: Date.now() + (lifetimes.shift() ?? Infinity) });
     const tab = (await gateway(t, node, { onAuthenticate })).open();
-    await until(() => tab.reasons.includes("expired"));
+    await until(() => lifetimes.length === 0 && tab.reasons.includes("expired"));
     tab.text.insert(0, "later");
     await until(() => node.text === "later");
     assert.deepEqual(node.errors, []);
