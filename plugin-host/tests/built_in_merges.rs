@@ -136,6 +136,20 @@ fn long_arrays_merge_or_say_why_not() {
 }
 
 #[test]
+fn moving_every_card_fits_the_budget() {
+    let cards = if merganser_long_tests::skipped() { 3_000 } else { 75_000 };
+    let board = |shift: u32| {
+        let columns = [0, 1, 2].map(|column| {
+            let ids = (0..cards).filter(|id: &u32| (id + shift) % 3 == column);
+            let objects: Vec<_> = ids.map(|id| format!(r#"{{"id":{id}}}"#)).collect();
+            format!(r#""{column}":[{}]"#, objects.join(","))
+        });
+        format!("{{{}}}", columns.join(","))
+    };
+    assert_eq!(merge("json-merge", "", [0, 1, 2].map(board)), kept(board(2)));
+}
+
+#[test]
 fn appends_to_ten_kilobytes_cost_little() {
     let items: Vec<_> =
         (0..230).map(|n| format!(r#"{{"id":{n},"text":"item number {n}","count":1}}"#)).collect();

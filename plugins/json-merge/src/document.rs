@@ -1,6 +1,7 @@
 //! A parsed document: the positions of its values in the text, which stays where it is.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use crate::number::Decimal;
 use crate::string::decode;
@@ -12,6 +13,8 @@ pub(crate) struct Document<'a> {
     pub(crate) nodes: Vec<Node>,
     /// There is no whitespace inside the root value, so parts of the text can be copied to a result.
     pub(crate) is_compact: bool,
+    /// The serial number of the root.
+    pub(crate) first_serial: u32,
 }
 
 /// The position of a value.
@@ -77,6 +80,32 @@ impl<'a> Value<'a> {
         }
     }
 
+    pub(crate) fn is_container(self) -> bool {
+        matches!(self.kind(), Kind::Object | Kind::Array)
+    }
+
+    /// Returns a number that no other value of the merged documents has.
+    pub(crate) fn serial(self) -> u32 {
+        self.document.first_serial + self.index
+    }
+
+    /// Returns the serial numbers of the values inside this one.
+    pub(crate) fn inner_serials(self) -> Range<u32> {
+        self.serial() + 1..self.document.first_serial + self.node().next
+    }
+
+    pub(crate) fn member(self, name: &str) -> Option<Value<'a>> {
+        if self.kind() != Kind::Object {
+            return None;
+        }
+        self.children().find(|member| member.name() == name.as_bytes())
+    }
+
+    /// Returns the member with this name, if it is a string or a number.
+    pub(crate) fn id(self, name: &str) -> Option<Value<'a>> {
+        self.member(name).filter(|id| matches!(id.kind(), Kind::String | Kind::Number))
+    }
+
     /// Returns the name of a member, without quotes and escapes.
     pub(crate) fn name(self) -> Cow<'a, [u8]> {
         decode(self.slice(self.node().name_start, self.node().name_end))
@@ -108,12 +137,17 @@ impl<'a> Value<'a> {
 
     /// Returns bytes that are equal for exactly those values that differ only in spelling and member order.
     pub(crate) fn meaning(self) -> Vec<u8> {
+        self.meaning_without(&|_| false)
+    }
+
+    /// Returns the meaning that the value would have without some array elements, at any depth.
+    pub(crate) fn meaning_without(self, is_skipped: &impl Fn(Value<'a>) -> bool) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.text().len() + 16);
-        self.write_meaning(&mut out);
+        self.write_meaning(is_skipped, &mut out);
         out
     }
 
-    fn write_meaning(self, out: &mut Vec<u8>) {
+    fn write_meaning(self, is_skipped: &impl Fn(Value<'a>) -> bool, out: &mut Vec<u8>) {
         let counted = |tag: u8, bytes: &[u8], out: &mut Vec<u8>| {
             out.push(tag);
             out.extend((bytes.len() as u32).to_le_bytes());
@@ -124,13 +158,15 @@ impl<'a> Value<'a> {
                 out.push(b'{');
                 for (name, member) in self.sorted_members() {
                     counted(b':', &name, out);
-                    member.write_meaning(out);
+                    member.write_meaning(is_skipped, out);
                 }
                 out.push(b'}');
             }
             Kind::Array => {
                 out.push(b'[');
-                self.children().for_each(|element| element.write_meaning(out));
+                for element in self.children().filter(|&element| !is_skipped(element)) {
+                    element.write_meaning(is_skipped, out);
+                }
                 out.push(b']');
             }
             Kind::String => counted(b'"', &decode(self.text()), out),
@@ -146,7 +182,7 @@ impl<'a> Value<'a> {
 
     /// Not inlined, so that the recursion above takes little stack.
     #[inline(never)]
-    fn sorted_members(self) -> Vec<(Cow<'a, [u8]>, Value<'a>)> {
+    pub(crate) fn sorted_members(self) -> Vec<(Cow<'a, [u8]>, Value<'a>)> {
         let mut members: Vec<_> = self.children().map(|member| (member.name(), member)).collect();
         members.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         members

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::document::{Kind, Value, same_bytes};
-use crate::merge::{Aligned, Order, Versions};
+use crate::rows::{Aligned, Order, Row, Versions};
 
 /// How many items of a list are searched for one by one, before sorting the other list pays off.
 const SCANS_MAX: usize = 16;
@@ -28,7 +28,8 @@ struct Item<'a> {
 /// element of a keyed list lacks the field or shares its value with another.
 ///
 /// The later side gives the order, unless only the earlier side reordered the base. An item that only the other
-/// side has follows the item that precedes it there.
+/// side has follows the item that precedes it there. That suits members and sets, whose order has no meaning; a
+/// keyed list with moves must be aligned as a sequence.
 #[inline(never)]
 pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Option<Aligned<'a>> {
     let [base, earlier, later] =
@@ -37,7 +38,7 @@ pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Optio
     let (mut lead, mut other) = ((&later, positions(&later, &base)), (&earlier, positions(&earlier, &base)));
     let is_reordered = |in_base: &[Option<u32>]| !in_base.iter().flatten().is_sorted();
     let earlier_leads = is_reordered(&other.1) && !is_reordered(&lead.1);
-    let both_reordered = is_reordered(&other.1) && is_reordered(&lead.1);
+    let order = if earlier_leads || is_reordered(&lead.1) { Order::Independent } else { Order::Unchanged };
     if earlier_leads {
         std::mem::swap(&mut lead, &mut other);
     }
@@ -58,7 +59,7 @@ pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Optio
         let of = |items: &[Item<'a>], index: Option<u32>| index.map(|index| items[index as usize].value);
         let (lead, other) = (of(lead, in_lead), of(other, in_other));
         let (earlier, later) = if earlier_leads { (lead, other) } else { (other, lead) };
-        Versions { base: of(&base, in_base), earlier, later }
+        Row::from(Versions { base: of(&base, in_base), earlier, later })
     };
     let mut rows = Vec::with_capacity(lead.len() + inserted.len());
     let mut inserted = inserted.into_iter().peekable();
@@ -79,12 +80,6 @@ pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Optio
             rows.push(row(Some(in_base), None, None));
         }
     }
-    // The order of members, and of a set's elements, has no meaning.
-    let order = match identity {
-        Identity::Field(_) if both_reordered && is_reordered(&lead_in_other) => Order::Competing,
-        Identity::Field(_) if both_reordered => Order::Coinciding,
-        _ => Order::Independent,
-    };
     Some(Aligned { rows, order, has_namesakes: false })
 }
 
@@ -97,10 +92,7 @@ fn items<'a>(container: Option<Value<'a>>, identity: Identity<'_>) -> Option<Vec
         let key = match identity {
             Identity::Name => value.name(),
             Identity::Element => value.meaning().into(),
-            Identity::Field(_) if value.kind() != Kind::Object => return None,
-            Identity::Field(field) => {
-                value.children().find(|member| member.name() == field.as_bytes())?.meaning().into()
-            }
+            Identity::Field(field) => value.member(field)?.meaning().into(),
         };
         items.push(Item { key, value });
     }

@@ -1,5 +1,6 @@
 //! A three-way merge of JSON documents: field by field, so that concurrent edits and removals of different
-//! fields all apply. Arrays merge as sequences. Wherever both sides changed a value, the report has its JSON Pointer.
+//! fields all apply. Arrays merge as sequences, and objects with ids are followed between them.
+//! Wherever both sides changed a value, the report has its JSON Pointer.
 //!
 //! A document is any JSON value in UTF-8, with or without a byte order mark, in which no object has a name twice.
 //! Values are compared by meaning, because clients write what they read with other spacing, order, escapes and
@@ -13,19 +14,24 @@ mod items;
 #[cfg(test)]
 mod lib_test;
 mod merge;
+#[cfg(test)]
+mod moves_test;
 mod number;
 mod parse;
+#[cfg(test)]
+mod random_moves_test;
+mod rows;
 mod rules;
 mod sequence;
 mod string;
+mod transfers;
 
 use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Report, Sibling, ThreeWay, Verdict, export_three_way};
 
 use crate::document::{Document, Value, same_bytes};
-use crate::merge::{Merger, Versions};
 use crate::parse::parse;
+use crate::rows::Versions;
 use crate::rules::Rules;
-use crate::sequence::Work;
 
 /// The largest value that a keyspace stores.
 const VALUE_BYTES_MAX: usize = 1 << 20;
@@ -78,7 +84,7 @@ fn merged(
     report: &mut Report,
 ) -> Result<Option<Vec<u8>>, String> {
     let rules = Rules::parse(&key.config)?;
-    let documents = [sibling(earlier)?, sibling(later)?];
+    let mut documents = [sibling(earlier)?, sibling(later)?];
     let same =
         |one: Option<&[u8]>, other: Option<&[u8]>| one.zip(other).is_some_and(|(a, b)| same_bytes(a, b));
     if same(earlier, base.value()) {
@@ -92,9 +98,7 @@ fn merged(
         return Ok(earlier.map(Vec::from));
     }
 
-    let work = Work::for_input([base.value(), earlier, later].into_iter().flatten().map(<[u8]>::len).sum());
-    let out = Vec::with_capacity(earlier.map_or(0, <[u8]>::len).max(later.map_or(0, <[u8]>::len)) * 9 / 8);
-    let [earlier, later] = documents.each_ref().map(|document| document.as_ref().map(Document::root));
+    let bytes = [base.value(), earlier, later].into_iter().flatten().map(<[u8]>::len).sum();
     let (ancestor, is_lost) = match base {
         // A base that is not JSON was written under another policy, and says nothing about fields.
         Base::Value(kept) => parse(&kept.value).map_or((None, true), |document| (Some(document), false)),
@@ -102,22 +106,28 @@ fn merged(
         Base::None => (earlier.and(later).and_then(|_| parse(b"{}").ok()), false),
         Base::Lost => (None, true),
     };
+    let mut serials = ancestor.as_ref().map_or(0, |ancestor| ancestor.nodes.len());
+    for document in documents.iter_mut().flatten() {
+        document.first_serial = serials as u32;
+        serials += document.nodes.len();
+    }
+    let [earlier, later] = documents.each_ref().map(|document| document.as_ref().map(Document::root));
     if is_lost && !rules.unites_if_lost && earlier.map(Value::meaning) != later.map(Value::meaning) {
         return Err("the common ancestor is lost, so a removal cannot be told from an addition; \
                     merge the siblings in a client, and put the result with their context"
             .into());
     }
     let versions = Versions { base: ancestor.as_ref().map(Document::root), earlier, later };
-    let mut merger = Merger { out, report, work, is_lost, path: Vec::new() };
-    let is_present = merger.write(versions, &rules.root())?;
-    let out = merger.out;
+    let Some(out) = merge::document(versions, &rules.root(), is_lost, bytes, report)? else {
+        return Ok(None);
+    };
     if out.len() > VALUE_BYTES_MAX {
         return Err(format!(
             "the merged document has {} bytes, and the limit is {VALUE_BYTES_MAX}",
             out.len()
         ));
     }
-    Ok(is_present.then_some(out))
+    Ok(Some(out))
 }
 
 /// Parses a sibling, which may have been stored without validation.

@@ -11,7 +11,7 @@ fn configured(config: &str) -> KeyInfo {
 }
 
 /// Merges in both orders, and returns the answer as text. An empty side is a delete.
-fn merge(config: &str, base: Base, earlier: &str, later: &str) -> String {
+pub(crate) fn merge(config: &str, base: Base, earlier: &str, later: &str) -> String {
     let side = |n, value: &str| if value.is_empty() { tombstone(n, n) } else { sibling(n, n, value) };
     let (key, earlier, later) = (configured(config), side(1, earlier), side(2, later));
     let verdict = JsonMerge::merge(&key, &base, &earlier, &later);
@@ -25,7 +25,7 @@ fn merge(config: &str, base: Base, earlier: &str, later: &str) -> String {
 
 /// Checks rows of the form `base | earlier | later | result`, with `'` for `"`. A fifth column is the
 /// report, with `!` before each discarded path and `=` before each coincided one.
-fn check(rules: &str, rows: &str) {
+pub(crate) fn check(rules: &str, rows: &str) {
     let config = format!(r#"{{"rules":{{{}}}}}"#, rules.replace('\'', "\""));
     for row in rows.replace('\'', "\"").trim().lines() {
         let columns: Vec<_> = row.split('|').map(str::trim).collect();
@@ -38,7 +38,7 @@ fn check(rules: &str, rows: &str) {
     }
 }
 
-fn reported() -> String {
+pub(crate) fn reported() -> String {
     let Report { discarded, coincided } = Report::take().unwrap();
     let discarded = discarded.iter().map(|path| format!("!{path}"));
     discarded.chain(coincided.iter().map(|path| format!("={path}"))).collect::<Vec<_>>().join(" ")
@@ -329,24 +329,10 @@ fn edits_of_elements_merge() {
          [0,1] | [1,1,7] | [0,2] | [1,2,7] |
          [{'n':0},{'n':0}] | [{'n':1},{'n':0}] | [{'n':0},{'n':1}] | [{'n':1},{'n':1}] |
          [5,0] | [6,0] | [5,0,6] | [6,0,6] |
-         [{'a':0,'b':0}] | ['x',{'a':1,'b':0}] | [{'a':0,'b':1}] | ['x',{'a':1,'b':1}] |
-         [{'o':{'a':0,'b':0}}] | [{'o':{'a':1,'b':0}}] | [{'o':{'a':0,'b':1}}] | [{'o':{'a':1,'b':1}}] |
+         [{'a':0,'b':0}] | ['x',{'a':1,'b':0}] | [{'a':0,'b':1}] | ['x',{'a':1,'b':1}] | !/1
+         [{'o':{'a':0,'b':0}}] | [{'o':{'a':1,'b':0}}] | [{'o':{'a':0,'b':1}}] | [{'o':{'a':1,'b':1}}] | !/0
          [{'id':1,'n':5}] | [{'id':1,'n':6}] | [{'id':1,'n':6},2] | [{'id':1,'n':6},2] | =/0
          [{'id':1,'n':0}] | [{'id':1,'n':1}] | [{'id':2,'n':0}] | [{'id':1,'n':1},{'id':2,'n':0}] | !/0",
-    );
-}
-
-#[test]
-fn moves_carry_edits_and_removals() {
-    check(
-        "'/u':'unresolved'",
-        "['a','b','c'] | ['c','a','b'] | ['a','b'] | ['a','b'] |
-         ['a','b','c'] | ['c','a','b'] | ['a','b','c','d'] | ['c','a','b','d'] |
-         [{'id':1},{'id':2}] | [{'id':2},{'id':1}] | [{'id':1},{'id':2,'n':1}] | [{'id':2,'n':1},{'id':1}] |
-         ['a','b','c','d'] | ['b','a','c','d'] | ['a','b','d','c'] | ['b','a','d','c'] |
-         ['a','b'] | ['b','a'] | ['b','a','c'] | ['b','a','c'] | =
-         ['a','b','c'] | ['c','a','b'] | ['a','c','b'] | ['a','c','b'] | !
-         {'u':[1,2,3]} | {'u':[3,1,2]} | {'u':[1,3,2,4]} | conflict at '/u': both sides reordered the array",
     );
 }
 
@@ -395,8 +381,9 @@ fn random_list_edits_apply_or_are_reported() {
             continue;
         }
         exact += 1;
-        // Two elements of the base have changed places exactly if they did so on a side.
-        let kept: Vec<_> = merged.iter().filter(|n| old.contains(n)).collect();
+        // If one side moved nothing, two elements have changed places exactly if they did so on the other.
+        let is_in_order = sides.iter().any(|side| side.iter().filter(|n| old.contains(n)).is_sorted());
+        let kept: Vec<_> = merged.iter().filter(|n| is_in_order && old.contains(n)).collect();
         for pair in kept.windows(2) {
             let (low, high) = (pair[0].min(pair[1]), pair[0].max(pair[1]));
             let swaps = |list: &Vec<u64>| list.iter().find(|n| [low, high].contains(n)) == Some(high);

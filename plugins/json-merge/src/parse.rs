@@ -14,7 +14,8 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 pub(crate) fn parse(text: &[u8]) -> Result<Document<'_>, Rejection> {
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
-    let document = Document { text, nodes: Vec::with_capacity(text.len() / 16 + 1), is_compact: true };
+    let document =
+        Document { text, nodes: Vec::with_capacity(text.len() / 16 + 1), is_compact: true, first_serial: 0 };
     let mut parser = Parser { document, names: Vec::new() };
     match parser.root() {
         Ok(()) => Ok(parser.document),

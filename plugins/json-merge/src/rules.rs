@@ -26,7 +26,7 @@ pub(crate) enum Edits {
 }
 
 /// What happens to a removal if the other side changed the value.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Removals {
     Lose,
     Win,

@@ -13,7 +13,7 @@ pub(super) struct Element<'a> {
     /// Equal for elements that differ only in spelling.
     pub(super) content: Token,
     pub(super) label: Option<Token>,
-    /// The label is the member `id`.
+    /// The label is the member `id`, or the field of a keyed list.
     pub(super) has_id: bool,
     /// The label if no version has it twice, and otherwise the content.
     pub(super) identity: Token,
@@ -29,7 +29,7 @@ pub(super) struct Elements<'a> {
 
 impl<'a> Elements<'a> {
     /// Takes the base, the earlier side and the later one. A value that is not an array has no elements.
-    pub(super) fn of(arrays: [Option<Value<'a>>; 3]) -> Elements<'a> {
+    pub(super) fn of(arrays: [Option<Value<'a>>; 3], field: Option<&str>) -> Elements<'a> {
         let arrays = arrays.map(|array| array.filter(|array| array.kind() == Kind::Array));
         let expected = arrays[1].map_or(0, |array| array.children().count());
         let (mut texts, mut meanings) = (Interner::new(expected), Interner::new(expected));
@@ -40,7 +40,7 @@ impl<'a> Elements<'a> {
             for value in array.into_iter().flat_map(Value::children) {
                 let spelling = texts.intern(value.text()).0 as usize;
                 if spelling == analyzed.len() {
-                    analyzed.push(analyze(value, &mut meanings));
+                    analyzed.push(analyze(value, field, &mut meanings));
                 }
                 elements.push(Element { value, ..analyzed[spelling] });
             }
@@ -82,7 +82,7 @@ impl<'a> Elements<'a> {
     }
 }
 
-fn analyze<'a>(value: Value<'a>, meanings: &mut Interner<Vec<u8>>) -> Element<'a> {
+fn analyze<'a>(value: Value<'a>, field: Option<&str>, meanings: &mut Interner<Vec<u8>>) -> Element<'a> {
     let content = meanings.intern(value.meaning());
     let mut element = Element { value, content, label: None, has_id: false, identity: content };
     if value.kind() != Kind::Object {
@@ -93,7 +93,11 @@ fn analyze<'a>(value: Value<'a>, meanings: &mut Interner<Vec<u8>>) -> Element<'a
         let name = member.name();
         Some((LABELS.iter().position(|label| **label == *name)?, member))
     });
-    if let Some((rank, member)) = labels.min_by_key(|(rank, _)| *rank) {
+    let label = match field {
+        Some(field) => value.member(field).map(|member| (0, member)),
+        None => labels.min_by_key(|(rank, _)| *rank),
+    };
+    if let Some((rank, member)) = label {
         // The extra byte tells the label from an element with that value, and from other labels.
         let mut meaning = member.meaning();
         meaning.push(rank as u8);

@@ -42,6 +42,15 @@ pub(super) fn edited(
     Ok(pairs)
 }
 
+/// Returns whether two containers differ only in the objects with ids that they list, as a column does after a
+/// change to its cards. If both list some, they must have one in common.
+pub(super) fn is_same_list(old: Value<'_>, new: Value<'_>) -> bool {
+    let ids = [old, new].map(|list| hashes(list.descendants().filter_map(|value| value.id("id"))));
+    let is_related = ids[0].is_empty() != ids[1].is_empty() || share(&ids[0], &ids[1]) > 0;
+    let rest = |list: Value<'_>| list.meaning_without(&|element| element.id("id").is_some());
+    is_related && rest(old) == rest(new)
+}
+
 /// Returns all pairs of similar containers, the most similar first, and then the closest.
 fn similar(old: &[Element<'_>], new: &[Element<'_>], work: &mut Work) -> Result<Pairs, TooMuchWork> {
     let (old_parts, new_parts) = (containers(old, work)?, containers(new, work)?);
@@ -78,7 +87,7 @@ struct Parts {
 fn containers(elements: &[Element<'_>], work: &mut Work) -> Result<Vec<Parts>, TooMuchWork> {
     let mut all = Vec::new();
     for (at, element) in elements.iter().enumerate() {
-        if matches!(element.value.kind(), Kind::Object | Kind::Array) {
+        if element.value.is_container() {
             work.read(element.value)?;
             let leaves = element.value.descendants().filter(|value| value.children().next().is_none());
             all.push(Parts { at, children: hashes(element.value.children()), leaves: hashes(leaves) });

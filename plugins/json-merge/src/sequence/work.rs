@@ -7,7 +7,7 @@ const BYTE_COST: usize = 50;
 const VALUE_COST: usize = 1000;
 
 /// The allowance is two fifths of the fuel that the plugin's budget gives, and at most a fifth of the
-/// most that any call gets.
+/// most that any call gets. Following objects between arrays has a second allowance.
 const BASE: u64 = 200_000_000;
 const PER_BYTE: u64 = 20_000;
 const MAX: u64 = 4_000_000_000;
@@ -24,7 +24,7 @@ impl Work {
     }
 
     /// Takes the cost of reading a value from the allowance. Nested arrays pay it at each level.
-    pub(super) fn read(&mut self, value: Value<'_>) -> Result<(), TooMuchWork> {
+    pub(crate) fn read(&mut self, value: Value<'_>) -> Result<(), TooMuchWork> {
         self.spend(value.text().len(), BYTE_COST)?;
         self.spend(value.descendants().len(), VALUE_COST)
     }
