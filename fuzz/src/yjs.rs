@@ -1,7 +1,7 @@
 //! Fuzzes the parser and the join of the `yjs` plugin, compiled natively, and panics if an invariant is violated.
 
 use merganser_plugin_sdk::testing::{key, operation};
-use merganser_plugin_sdk::{KeyInfo, ReplicatedType};
+use merganser_plugin_sdk::{KeyInfo, RejectionKind, ReplicatedType};
 use yjs::Yjs;
 
 /// Separates the updates in one input.
@@ -51,6 +51,13 @@ fn check_laws(key: &KeyInfo, a: &[u8], b: &[u8], c: &[u8]) {
     if let Ok(applied) = Yjs::apply(key, Some(a), &operation(b, 1, 1)) {
         assert_eq!(applied, merge(&[a, b]), "an operation must be a merge");
         assert_eq!(Yjs::apply(key, Some(&applied), &operation(b, 1, 2)).ok(), Some(applied), "a retry");
+    }
+    if let Err(rejection) = Yjs::query(key, &all, b"?json") {
+        assert_eq!(
+            rejection.kind,
+            RejectionKind::TooLarge,
+            "only a limit may keep the content from being shown"
+        );
     }
     let vector = Yjs::query(key, a, b"?state-vector").unwrap();
     let hex: String = vector.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -62,6 +62,37 @@ test("the queries agree with Yjs", () => {
   }
 });
 
+/** Returns what `?json` should show for a value. */
+function shown(value: unknown): unknown {
+  if (value instanceof Y.XmlElement) {
+    return { name: value.nodeName, attributes: value.getAttributes(), children: value.toArray().map(shown) };
+  }
+  if (value instanceof Y.Text) return Y.Text.prototype.toString.call(value);
+  if (value instanceof Y.Array || value instanceof Y.XmlFragment) return value.toArray().map(shown);
+  if (value instanceof Y.Map) return Object.fromEntries([...value].map(([key, member]) => [key, shown(member)]));
+  if (value instanceof Y.Doc) return { guid: value.guid };
+  return value instanceof Uint8Array ? { bytes: value.length } : value;
+}
+
+test("the content agrees with Yjs", () => {
+  for (let seed = 0; seed < SEEDS; seed++) {
+    const random = seeded(seed);
+    const { updates } = session(random, 200, seed % 2 === 0);
+    const state = merge(updates, seed % 3 === 0 ? KEEP_DELETED : "");
+    const expected = Object.entries(rootsOf(load([state]))).map(([name, type]) => [name, shown(type)]);
+    const content = JSON.parse(String(query(state, "?json"))) as object;
+    assert.deepEqual(
+      { text: "", map: {}, array: [], xml: [], ...content },
+      Object.fromEntries(expected),
+      `seed ${seed}`,
+    );
+  }
+  const doc = new Y.Doc();
+  doc.getArray("a").push([[1_700_000_000_000, 2n ** 62n, NaN, undefined, false, "[", new Uint8Array(3)]]);
+  const expected = '{"a":[[1700000000000,4611686018427387904,null,null,false,"[",{"bytes":3}]]}';
+  assert.equal(String(query(Y.encodeStateAsUpdate(doc), "?json")), expected);
+});
+
 test("a damaged update is rejected, or leaves a document that Yjs can use", () => {
   const counts = { accepted: 0, rejected: 0 };
   for (let seed = 0; seed < SEEDS; seed++) {
@@ -82,6 +113,7 @@ test("a damaged update is rejected, or leaves a document that Yjs can use", () =
       }
       counts.accepted++;
       const last = merge([after, ...updates.slice(index + 1)]);
+      assert.doesNotThrow(() => JSON.parse(String(query(last, "?json"))));
       for (const states of [[last], [before, after, last]]) {
         assert.doesNotThrow(() => {
           const doc = load(states);

@@ -1,19 +1,22 @@
 //! Yjs documents as a replicated type.
 //!
-//! States and operations are both Yjs updates in format v1, which `Y.applyUpdate` accepts as they are. The
-//! plugin never builds a document. An update assigns content to ids, each a client and a clock, and lists the
+//! States and operations are both Yjs updates in format v1, which `Y.applyUpdate` accepts as they are. A
+//! merge never builds a document. An update assigns content to ids, each a client and a clock, and lists the
 //! ids that are deleted; two updates are joined id by id. An operation is such a join, so a retry changes
 //! nothing. See `docs/decisions/yjs-state.md`.
 //!
 //! [`decode`] reads an update into a [`Document`], which holds the [`run`]s and deletions of each [`client`].
-//! [`encode`] writes it in a canonical form, and [`query`] answers queries.
+//! [`encode`] writes it in a canonical form, and [`query`] answers queries. For one of them, [`order`] sorts the
+//! items and [`json`] shows them.
 
 mod client;
 mod config;
 mod decode;
 mod document;
 mod encode;
+mod json;
 mod nesting;
+mod order;
 mod query;
 mod run;
 mod samples;
@@ -138,7 +141,10 @@ fn encode_and_measure(document: &Document<'_>) -> (Vec<u8>, usize) {
 
 fn check_size(size: usize, limit: usize) -> Result<(), Rejection> {
     if size > limit {
-        let message = format!("the Yjs document would take {size} bytes, the limit is {limit}");
+        let message = format!(
+            "the Yjs document would take {size} bytes, the limit is {limit}; delete large content \
+             or, if its history fills it, copy the content into a new document under a new key"
+        );
         return Err(Rejection::too_large(message));
     }
     Ok(())

@@ -1,23 +1,28 @@
-//! The queries, which give a client what it needs to sync.
+//! The queries, which give a client what it needs to sync, and show the content.
 
 use std::collections::BTreeMap;
 
 use merganser_plugin_sdk::Rejection;
 
 use crate::document::Document;
-use crate::encode;
 use crate::wire::{Reader, malformed};
+use crate::{encode, json};
 
 /// Answers the empty path with the whole document, `?state-vector` with its state vector, and `?since=HEX` with
-/// the update that a client with this state vector lacks.
+/// the update that a client with this state vector lacks. `?json` gives the content.
 pub(crate) fn answer(mut document: Document<'_>, path: &[u8]) -> Result<Vec<u8>, Rejection> {
+    if path == b"?json" {
+        return json::content(&document);
+    }
     if path == b"?state-vector" {
         return Ok(encode::state_vector(&document));
     }
     if let Some(hex) = path.strip_prefix(b"?since=") {
         remove_known_runs(&mut document, &from_hex(hex)?)?;
     } else if !path.is_empty() {
-        return Err(Rejection::malformed("the queries are the empty path, `?state-vector` and `?since=HEX`"));
+        return Err(Rejection::malformed(
+            "the queries are the empty path, `?json`, `?state-vector` and `?since=HEX`",
+        ));
     }
     Ok(encode::update(&document))
 }

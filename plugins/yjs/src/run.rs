@@ -83,7 +83,7 @@ impl<'a> Run<'a> {
     }
 
     /// Returns the place of one of the run's clocks, or the one that would continue the run at its end.
-    fn place_at(&self, clock: u32) -> Place<'a> {
+    pub(crate) fn place_at(&self, clock: u32) -> Place<'a> {
         if clock == self.clocks.start {
             return self.place;
         }

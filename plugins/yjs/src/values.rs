@@ -9,25 +9,29 @@ use crate::nesting;
 use crate::wire::{Reader, kind, malformed};
 
 /// The first byte of a value in lib0's encoding.
-mod tag {
-    pub(super) const BYTES: u8 = 116;
-    pub(super) const ARRAY: u8 = 117;
-    pub(super) const OBJECT: u8 = 118;
-    pub(super) const STRING: u8 = 119;
-    pub(super) const TRUE: u8 = 120;
-    pub(super) const FALSE: u8 = 121;
-    pub(super) const BIG_INTEGER: u8 = 122;
-    pub(super) const FLOAT_64: u8 = 123;
-    pub(super) const FLOAT_32: u8 = 124;
-    pub(super) const INTEGER: u8 = 125;
-    pub(super) const NULL: u8 = 126;
-    pub(super) const UNDEFINED: u8 = 127;
+pub(crate) mod tag {
+    pub(crate) const BYTES: u8 = 116;
+    pub(crate) const ARRAY: u8 = 117;
+    pub(crate) const OBJECT: u8 = 118;
+    pub(crate) const STRING: u8 = 119;
+    pub(crate) const TRUE: u8 = 120;
+    pub(crate) const FALSE: u8 = 121;
+    pub(crate) const BIG_INTEGER: u8 = 122;
+    pub(crate) const FLOAT_64: u8 = 123;
+    pub(crate) const FLOAT_32: u8 = 124;
+    pub(crate) const INTEGER: u8 = 125;
+    pub(crate) const NULL: u8 = 126;
+    pub(crate) const UNDEFINED: u8 = 127;
 }
 
-/// The shared types that have a name, and the last of all seven.
-const XML_ELEMENT: u64 = 3;
-const XML_HOOK: u64 = 5;
-const XML_TEXT: u64 = 6;
+/// The numbers of the shared types. The two others, 0 and 4, are the array and the XML fragment.
+pub(crate) mod shared_type {
+    pub(crate) const MAP: u64 = 1;
+    pub(crate) const TEXT: u64 = 2;
+    pub(crate) const XML_ELEMENT: u64 = 3;
+    pub(crate) const XML_HOOK: u64 = 5;
+    pub(crate) const XML_TEXT: u64 = 6;
+}
 
 /// Yjs passes a subdocument's options to `new Y.Doc`. It never writes these, and other values for them would
 /// make clients throw.
@@ -48,8 +52,8 @@ pub(crate) fn check(reader: &mut Reader<'_>, kind: u8) -> Result<(), Rejection> 
             check_json(reader.string()?)
         }
         kind::TYPE => match reader.number()? {
-            XML_ELEMENT | XML_HOOK => reader.string().map(drop),
-            ..=XML_TEXT => Ok(()),
+            shared_type::XML_ELEMENT | shared_type::XML_HOOK => reader.string().map(drop),
+            ..=shared_type::XML_TEXT => Ok(()),
             _ => Err(malformed("a shared type is unknown to Yjs 13")),
         },
         kind::SUBDOCUMENT => check_subdocument(reader),

@@ -60,6 +60,10 @@ impl<'a> Reader<'a> {
         self.rest.split_off(..length).ok_or_else(|| malformed("it ends early"))
     }
 
+    pub(crate) fn array<const LENGTH: usize>(&mut self) -> Result<[u8; LENGTH], Rejection> {
+        Ok(self.take(LENGTH)?.try_into().expect("the lengths are equal"))
+    }
+
     pub(crate) fn byte(&mut self) -> Result<u8, Rejection> {
         Ok(self.take(1)?[0])
     }
@@ -79,6 +83,14 @@ impl<'a> Reader<'a> {
             }
         }
         Err(malformed("a number is too long"))
+    }
+
+    /// Reads an integer whose sign follows its six lowest bits.
+    pub(crate) fn signed(&mut self) -> Result<i64, Rejection> {
+        const SIGN: i64 = 1 << 6;
+        let bits = self.varint()? as i64;
+        let magnitude = ((bits >> 7) << 6) | (bits & (SIGN - 1));
+        Ok(if bits & SIGN == 0 { magnitude } else { -magnitude })
     }
 
     pub(crate) fn number(&mut self) -> Result<u64, Rejection> {

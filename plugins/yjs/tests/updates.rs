@@ -109,7 +109,7 @@ fn nesting_is_bounded() {
 fn two_full_documents_merge_and_shrink() {
     let sides = [1, 2, 3].map(|client| apply(None, &text(client, &"a".repeat(1_999_980))).unwrap());
     let refusal = apply(Some(&sides[0]), &text(4, "twenty more letters.")).unwrap_err();
-    assert!(refusal.message.ends_with("the limit is 2000000"), "{refusal:?}");
+    assert!(refusal.message.contains("the limit is 2000000"), "{refusal:?}");
 
     let merged = merge(&[&sides[0], &sides[1]]).unwrap();
     assert_eq!(Yjs::validate(&key("k"), &merged), Ok(()));
@@ -177,4 +177,28 @@ fn queries_stop_at_a_gap() {
     for invalid in ["text", "?since=", "?since=0", "?since=zz", "?since=0101", "?since=0000"] {
         assert_eq!(query(invalid).unwrap_err().kind, RejectionKind::Malformed, "{invalid}");
     }
+}
+
+#[test]
+fn json_leaves_out_items_that_wait() {
+    let (after_4, after_3) =
+        (b"\x01\x01\x03\x00\x84\x04\x00\x01x\x00", b"\x01\x01\x04\x00\x84\x03\x00\x01y\x00");
+    let mut updates = vec![text(2, "tea"), text(1, "\"green\" ")];
+    // The first lacks its neighbor, and the second closes a circle.
+    for update in [after_4, after_3] {
+        updates.push(update.to_vec());
+        let state = Yjs::merge(&key("k"), &updates).unwrap();
+        assert_eq!(Yjs::query(&key("k"), &state, b"?json").unwrap(), br#"{"t":"\"green\" tea"}"#);
+    }
+}
+
+#[test]
+fn json_limits_concurrent_insertions() {
+    let clients = 2100;
+    let mut state = number(clients);
+    for client in 0..clients {
+        state.extend([&[1], &number(client)[..], &[0, 4], IN_ROOT, &string("a")].concat());
+    }
+    state.push(0);
+    assert_eq!(Yjs::query(&key("k"), &state, b"?json").unwrap_err().kind, RejectionKind::TooLarge);
 }
