@@ -291,6 +291,10 @@ test("daily work: sizes, searches, values, backups and a lost quorum", async (t)
   cluster.run("apply", "tags", "post", JSON.stringify({ add: "<b>red</b>" }));
   cluster.run("keyspace", "create", "hits", "--policy", "pn-counter");
   cluster.run("apply", "hits", "home", "+4711");
+  cluster.run("keyspace", "create", "pads", "--policy", "yjs");
+  // A Yjs update that inserts "tea" into the text "t".
+  writeFileSync(join(dir, "update"), Buffer.from("01010100040101740374656100", "hex"));
+  cluster.run("apply", "pads", "note", "--file", join(dir, "update"));
   const { page, card, press, follow, field, sees, picture, assertClean } = await visit(browser, cluster.console);
 
   await sees("no backup reported");
@@ -305,6 +309,7 @@ test("daily work: sizes, searches, values, backups and a lost quorum", async (t)
   await picture("keyspace-sizes");
   for (const [keyspace, value] of [
     ["hits", "4711"],
+    ["pads", '{"t":"tea"}'],
     ["tags", '["<b>red</b>"]'],
   ]) {
     await follow(keyspace);

@@ -95,9 +95,19 @@ export const remove = (key, headers) =>
 /** @type {(key: Key, body: BodyInit) => Promise<Api["WriteReply"]>} */
 export const apply = (key, body) =>
   call("POST", ...at(key, "/apply", { body, query: { write: quorum(key.keyspace) } }));
-/** Returns a key's value as its plugin presents it. @type {(key: Key, read?: string) => Promise<import("./bytes.js").Value>} */
+/**
+ * Returns a key's value as its plugin presents it. A plugin whose whole value is binary may offer the query `?json`.
+ * @type {(key: Key, read?: string) => Promise<import("./bytes.js").Value>}
+ */
 export async function query(key, read = quorum(key.keyspace)) {
-  const response = await send("GET", ...at(key, "/query", { query: { read } }));
+  const whole = await answer(key, read, "");
+  // Binary data can be valid UTF-8.
+  if (whole.value !== undefined && !whole.value.includes("\0")) return whole;
+  return answer(key, read, "?json").catch(() => whole);
+}
+/** @type {(key: Key, read: string | undefined, path: string) => Promise<import("./bytes.js").Value>} */
+async function answer(key, read, path) {
+  const response = await send("GET", ...at(key, "/query", { query: { read, path } }));
   const isText = response.headers.get("content-type")?.startsWith("text/");
   return isText ? { value: await response.text() } : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) };
 }
