@@ -1,7 +1,13 @@
-// What the adapters for all collaboration libraries share: their options, and the checks of them.
+// What the adapters for all collaboration libraries share: their limits, their options, and the checks of them.
 
 import { InvalidArgument } from "./errors.js";
 import { Keyspace } from "./keyspace.js";
+
+/** A save costs the nodes as much as the document is large, however small the edit. */
+export const SAVE_MS = 2000;
+/** How long a room leaves it to another gateway to save the edits that it has relayed. */
+export const ADOPT_MS = 2 * SAVE_MS;
+export const ROOMS_MAX = 10_000;
 
 export interface GatewayOptions {
   /** The keyspace that stores each document under its name. */

@@ -1,6 +1,6 @@
 // Whether, where and when to retry a failed attempt, and what to report in the end. This module does no I/O.
 
-import { type MerganserError, Unavailable, Uncertain } from "./errors.js";
+import { MerganserError, Unavailable, Uncertain } from "./errors.js";
 import { isInternal } from "./failures.js";
 import {
   Problem_Effect,
@@ -104,6 +104,12 @@ export function causeOf(failure: Unresolved | undefined): Unresolved_Cause | und
 /** Returns whether another attempt may have a different result. */
 export function isRetryable(error: MerganserError): boolean {
   return nextStep({ attempts: 1, attemptsMax: 2, node: 0, nodes: 2, remainingMs: Infinity }, error, 0) !== undefined;
+}
+
+/** A key is unresolved, or at its limit of operands, while the nodes cannot run the plugin. */
+export function isTemporary(error: unknown): error is MerganserError {
+  if (!(error instanceof MerganserError)) return false;
+  return isRetryable(error) || error.code === "unresolved" || error.code === "operand_limit";
 }
 
 /** Returns whether the attempt that failed with `error` may have changed something. */

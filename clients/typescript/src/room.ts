@@ -3,18 +3,13 @@
 import type { Awareness } from "y-protocols/awareness";
 import { type Disconnect, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
 import { Closed, InvalidArgument, InvalidValue, Overloaded, Uncertain } from "./errors.js";
-import { Gateway } from "./gateway.js";
+import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS } from "./gateway.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
 import { YjsRemote } from "./yjs.js";
 
-/** A save costs the nodes as much as the document is large, however small the edit. */
-const SAVE_MS = 2000;
-/** After this time without a relayed edit, the room saves those that their gateway has not. */
-const ADOPT_MS = 2 * SAVE_MS;
 /** Shorter than the 30 seconds after which providers leave a silent server. */
 const LOAD_MS = 20_000;
 const FLUSH_MS = 10_000;
-const ROOMS_MAX = 10_000;
 
 /** A gateway with its rooms. */
 export class Rooms extends Gateway {

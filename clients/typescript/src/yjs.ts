@@ -10,7 +10,7 @@ import {
   InvalidArgument,
   InvalidContext,
   InvalidValue,
-  MerganserError,
+  type MerganserError,
   Stale,
   TooLarge,
   Unavailable,
@@ -19,7 +19,7 @@ import {
 } from "./errors.js";
 import { type Key, timeout, toKey, wholeNumber } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
-import { isRetryable } from "./retry.js";
+import { isTemporary } from "./retry.js";
 import { decode, encodeUpdate, OPERATION_BYTES_MAX, sizeOf } from "./yjs-parts.js";
 import { Capacity, growthOf, measure, updatesFor } from "./yjs-size.js";
 import { Authors, missingEdits, Stored } from "./yjs-updates.js";
@@ -499,12 +499,6 @@ function isRefusal(error: unknown): boolean {
 
 function ignoreRefusal(error: unknown): void {
   if (!isRefusal(error)) throw error;
-}
-
-/** A key is unresolved, or at its limit of operands, while the nodes cannot run the plugin. */
-function isTemporary(error: unknown): error is MerganserError {
-  if (!(error instanceof MerganserError)) return false;
-  return isRetryable(error) || error.code === "unresolved" || error.code === "operand_limit";
 }
 
 function pauseMs(failures: number): number {
