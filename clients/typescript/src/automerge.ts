@@ -26,6 +26,8 @@ export class AutomergeRemote {
   readonly #key: AutomergeKey;
   /** The heads after the last sync. They spare the next one from fetching the history before them. */
   #shared: Automerge.Heads = [];
+  /** Stored changes that wait for a dependency. No heads show them, and each write of them would wake watches again. */
+  #storedWaiting = new Set<string>();
   #unresolved: string | undefined;
 
   constructor(keyspace: Keyspace, key: Key) {
@@ -75,12 +77,14 @@ export class AutomergeRemote {
 
     let shared = remote.heads;
     let sent: Sent = "nothing";
-    if (own.length > 0 || hasWaiting(doc)) {
+    const waiting = waitingChanges(doc);
+    const unsent = waiting.filter(({ hash }) => !remote.exists || !this.#storedWaiting.has(hash));
+    if (own.length > 0 || unsent.length > 0) {
       // Only a document with the cluster's heads can tell what the cluster lacks. Loading would invalidate `doc`.
       const both = incoming.length > 0 ? Automerge.loadIncremental(Automerge.clone(newest(doc)), incoming) : doc;
       try {
         shared = Automerge.getHeads(both);
-        sent = await this.#send(both, remote, options);
+        sent = await this.#send(both, unsent, remote, options);
       } catch (error) {
         if (!isRefusal(error)) throw error;
         if (isTooLarge(error) && !isRetry) {
@@ -88,7 +92,7 @@ export class AutomergeRemote {
           const newer = await this.#status(options);
           if (!Automerge.hasHeads(both, newer.heads)) return await this.#exchangeWith(doc, newer, options, true);
         }
-        const refusal = await this.#key.writeAcceptable(missing(both, remote), remote, options);
+        const refusal = await this.#key.writeAcceptable(missing(both, unsent, remote), remote, options);
         // Changes that were too large only together are all stored now.
         if (refusal || !isTooLarge(error)) throw error;
         sent = "changes";
@@ -100,6 +104,7 @@ export class AutomergeRemote {
     const isDistant = sent === "changes" && beginsWithDocument(incoming);
     if ((sent === "document" || isDistant) && !this.#key.isOldModule) await this.#key.fold(options);
     this.#shared = shared;
+    this.#storedWaiting = new Set(waiting.map(({ hash }) => hash));
     return incoming;
   }
 
@@ -110,7 +115,7 @@ export class AutomergeRemote {
   }
 
   /** Sends what `doc` has beyond the cluster's heads, and returns in which form. */
-  async #send<T>(doc: Automerge.Doc<T>, remote: Status, options?: Options): Promise<Sent> {
+  async #send<T>(doc: Automerge.Doc<T>, unsent: Change[], remote: Status, options?: Options): Promise<Sent> {
     const sendDocument = async (): Promise<boolean> => {
       const saved = Automerge.save(doc);
       // An old module cannot merge two large documents, and only an operation is refused for that in time.
@@ -120,7 +125,7 @@ export class AutomergeRemote {
       return true;
     };
     if (among(doc, remote.heads).length === 0 && (await sendDocument())) return "document";
-    const changes = missing(doc, remote);
+    const changes = missing(doc, unsent, remote);
     if (changes.length === 0) return "nothing";
     if (byteLength(changes) > CHANGES_BYTES_MAX && (await sendDocument())) return "document";
     try {
@@ -134,15 +139,14 @@ export class AutomergeRemote {
   }
 }
 
-function hasWaiting<T>(doc: Automerge.Doc<T>): boolean {
-  return Automerge.getMissingDeps(doc, []).length > 0;
+/** Only `save` gives the changes that wait for a dependency, which it appends to the document. */
+function waitingChanges<T>(doc: Automerge.Doc<T>): Change[] {
+  return Automerge.getMissingDeps(doc, []).length > 0 ? readChanges(withoutDocument(Automerge.save(doc))) : [];
 }
 
-/** Returns the changes beyond the cluster's heads, including those that wait for a dependency. */
-function missing<T>(doc: Automerge.Doc<T>, remote: Status): Change[] {
-  const changes = readChanges(Automerge.saveSince(doc, among(doc, remote.heads)));
-  // Only `save` gives the waiting changes, which it appends to the document.
-  return hasWaiting(doc) ? changes.concat(readChanges(withoutDocument(Automerge.save(doc)))) : changes;
+/** Returns the changes beyond the cluster's heads, followed by `waiting`. */
+function missing<T>(doc: Automerge.Doc<T>, waiting: Change[], remote: Status): Change[] {
+  return readChanges(Automerge.saveSince(doc, among(doc, remote.heads))).concat(waiting);
 }
 
 /** Applies `incoming` to the newest version of a document that had `heads` when the sync began. */

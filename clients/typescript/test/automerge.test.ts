@@ -133,12 +133,13 @@ for (const method of ["sync", "pull"] as const) {
   });
 }
 
-test("changes that wait for a dependency are stored", async (t) => {
+test("changes that wait for a dependency are stored once", async (t) => {
   const [first, second, third] = Automerge.getAllChanges(set(set(set(Automerge.init(), "a"), "b"), "c"));
   for (const early of [[third], [first, third]]) {
     const { node, one, other } = await start(t);
     node.doc = Automerge.loadIncremental(node.doc, first);
-    await one.sync(Automerge.applyChanges(Automerge.init(), early)[0]);
+    await one.sync(await one.sync(Automerge.applyChanges(Automerge.init(), early)[0]));
+    assert.equal(node.writes.filter((kind) => kind !== "fold").length, 1);
     await other.sync(Automerge.applyChanges(Automerge.init(), [first, second])[0]);
     assert.deepEqual({ ...node.doc }, { a: 1, b: 1, c: 1 });
   }
