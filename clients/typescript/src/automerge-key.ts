@@ -17,7 +17,7 @@ import { Problem, Unresolved_Cause } from "./generated/merganser/v1/kv.js";
 import type { Key } from "./input.js";
 import { parseJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
-import type { QueryOptions, WriteOptions } from "./options.js";
+import type { ApplyOptions, QueryOptions, WriteOptions } from "./options.js";
 import type { QueryResult } from "./results.js";
 import { causeOf } from "./retry.js";
 
@@ -96,7 +96,7 @@ export class AutomergeKey {
 
   /** Sends chunks as an operation if they fit in one, and else as a put. Returns once they are merged. */
   async write(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<void> {
-    if (chunks.length <= OPERATION_BYTES_MAX) {
+    if (isOperation(chunks)) {
       await patiently(options, (options) => this.#keyspace.apply(this.#key, chunks, options));
       return;
     }
@@ -148,10 +148,12 @@ export class AutomergeKey {
    * Returns once a write quorum has both `changes` and the state that `remote` describes. Having read that state
    * proves only that one replica has it. An operation with its context replicates all of it.
    */
-  async replicate(changes: Change[], remote: Status, options?: Options): Promise<void> {
-    const covering = { ...options, context: remote.context };
-    if (changes.length === 0) await this.write(Buffer.from("fold"), remote, covering);
-    for (const group of groups(changes)) await this.write(pack(group), remote, covering);
+  async replicate(changes: Change[], remote: Status): Promise<void> {
+    const writes = [...groups(changes)].map(pack);
+    // A put carries only its own chunks.
+    if (!writes.some(isOperation)) writes.push(Buffer.from("fold"));
+    const covering: ApplyOptions = { context: remote.context };
+    for (const chunks of writes) await this.write(chunks, remote, isOperation(chunks) ? covering : undefined);
   }
 
   async fold(options: Options | undefined): Promise<void> {
@@ -166,6 +168,10 @@ export class AutomergeKey {
   #query(path: string, options: Options | undefined): Promise<QueryResult> {
     return patiently(options, (options) => this.#keyspace.query(this.#key, path, options));
   }
+}
+
+function isOperation(chunks: Uint8Array): boolean {
+  return chunks.length <= OPERATION_BYTES_MAX;
 }
 
 export function slowly(options: Options | undefined): Options {

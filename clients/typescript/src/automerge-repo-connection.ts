@@ -11,6 +11,8 @@ import { InvalidArgument, InvalidValue, LimitReached } from "./errors.js";
 import type { Gateway } from "./gateway.js";
 import { keepAlive, send, type GatewaySocket } from "./sockets.js";
 
+/** No client's peer id may begin with this, so that applications can trust a gateway's notices. */
+export const GATEWAY_PREFIX = "merganser:";
 const PROTOCOL = "1";
 const DOCUMENTS_MAX = 1024;
 const PONG_MS = 5000;
@@ -113,6 +115,7 @@ export class Connection {
       throw new InvalidValue(`the client does not support version ${PROTOCOL} of the protocol`);
     }
     this.#peerId ??= toId(senderId);
+    if (this.#peerId.startsWith(GATEWAY_PREFIX)) throw new InvalidValue("the client has the peer id of a gateway");
     // All gateways advertise only what the keyspace holds, so to a client they are one storage.
     const peerMetadata = { storageId: `merganser:${this.#gateway.documents.name}`, isEphemeral: false };
     this.#send({ type: "peer", selectedProtocolVersion: PROTOCOL, peerMetadata });
@@ -126,10 +129,13 @@ export class Connection {
       return;
     }
     if (!isValidDocumentId(name)) throw new InvalidValue("the client named an invalid document id");
-    if (this.#documents.size >= DOCUMENTS_MAX) {
-      throw new LimitReached(`a connection may open at most ${DOCUMENTS_MAX} documents`);
-    }
     const member = new Member(this.#channel(name));
+    if (this.#documents.size >= DOCUMENTS_MAX) {
+      // After a close, the client would name all its documents again, and so never sync any of them.
+      const error = new LimitReached(`a connection may open at most ${DOCUMENTS_MAX} documents`);
+      this.#gateway.report(error, name);
+      return member.channel.send({ type: "doc-unavailable" });
+    }
     member.note(message);
     this.#documents.set(name, { member });
     this.#admit(name, member).catch((error: unknown) => {

@@ -48,6 +48,8 @@ export class Member {
   note({ heads, have }: Automerge.DecodedSyncMessage): void {
     this.heads = heads;
     this.acknowledged = have[0]?.lastSync ?? [];
+    // The client has discarded the copy with the refused change.
+    if (heads.length === 0) this.#isRefused = false;
   }
 
   /** Adds the new changes of a message to `held`. */
@@ -68,6 +70,12 @@ export class Member {
   refuse(reason: string): void {
     this.#isRefused = true;
     this.channel.tell("refused", reason);
+  }
+
+  tellDeleted(): void {
+    this.channel.tell("deleted", "the document was deleted");
+    // This ends a `find` that is still waiting.
+    this.channel.send({ type: "doc-unavailable" });
   }
 
   /** Serves the client again if its message shows that it has started over, as after unloading the document. */

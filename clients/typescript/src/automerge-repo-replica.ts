@@ -10,6 +10,8 @@ import type { Keyspace } from "./keyspace.js";
 // Changes within these limits are shared before they are saved. Only a document that is about full refuses so little.
 const UNSAVED_BYTES_MAX = 32 << 10;
 const CHANGE_OPERATIONS_MAX = 200;
+/** Beyond this, a client gets the compressed document. A long history would overflow its socket at each reconnect. */
+const CHANGES_BYTES_MAX = 4 << 20;
 
 export interface ReplicaHandlers {
   /** Gets the changes that came from the cluster or from another gateway. */
@@ -61,7 +63,9 @@ export class Replica {
   /** Returns the chunks that a copy with these heads lacks. */
   since(heads: Automerge.Heads): Uint8Array {
     if (this.isEmpty) return EMPTY;
-    return heads.length === 0 ? this.#backend.save() : this.#backend.saveSince(heads);
+    if (heads.length === 0) return this.#backend.save();
+    const changes = this.#backend.saveSince(heads);
+    return changes.length > CHANGES_BYTES_MAX ? this.#backend.save() : changes;
   }
 
   /** Applies a client's changes if they are small enough to be saved later, and returns whether they are. */

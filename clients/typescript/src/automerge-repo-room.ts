@@ -12,15 +12,12 @@ import { type Member, syncMessage } from "./automerge-repo-member.js";
 import { type Ephemeral, ReplicaRelay } from "./automerge-repo-relay.js";
 import { Replica } from "./automerge-repo-replica.js";
 import { UNAVAILABLE } from "./disconnects.js";
-import { Closed, MerganserError, NotFound, Uncertain, Unresolved } from "./errors.js";
-import type { Gateway } from "./gateway.js";
+import { Closed, MerganserError, NotFound, Uncertain } from "./errors.js";
+import { ADOPT_MS, type Gateway, SAVE_MS } from "./gateway.js";
 import { EMPTY } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
-import { isRetryable } from "./retry.js";
+import { isTemporary } from "./retry.js";
 
-const SAVE_MS = 2000;
-/** How long the changes of another gateway are left to it. */
-const ADOPT_MS = 5000;
 const RETRY_MS = 500;
 /** How long a room without clients tries to save. */
 const CLOSE_MS = 30_000;
@@ -76,6 +73,7 @@ export class Room {
   }
 
   leave(member: Member): void {
+    this.#admitHeld(member);
     if (!this.#members.delete(member) || this.#members.size > 0) return;
     if (!this.#hasUnsaved()) return this.#end();
     this.#saveWithin(0);
@@ -91,8 +89,9 @@ export class Room {
     } catch (error) {
       this.#refuse(member, error as Error);
     }
-    if (!this.#holding.has(member)) this.#admitHeld(member);
-    if (this.#members.has(member)) member.answer(message, this.#replica);
+    // Automerge passes over a whole text to apply any number of changes, so a backlog of messages is applied together.
+    if (member.held.size > 0) setImmediate(() => this.#admitHeld(member));
+    member.answer(message, this.#replica);
   }
 
   broadcast(sender: Member, message: Ephemeral): void {
@@ -102,19 +101,20 @@ export class Room {
   }
 
   #admitHeld(member: Member): void {
-    const changes = [...member.held.values()].filter(({ hash }) => !this.#replica.has(hash));
-    if (changes.length === 0) return member.held.clear();
+    if (this.#stop.signal.aborted || this.#holding.has(member)) return;
     try {
+      const changes = [...member.held.values()].filter(({ hash }) => !this.#replica.has(hash));
+      if (changes.length === 0) return member.held.clear();
       if (!member.isCaughtUp || !this.#replica.applySmall(changes)) {
         this.#holding.add(member);
         return this.#wake();
       }
+      this.#send(syncMessage(this.#replica, pack(changes)), member);
     } catch (error) {
       // The document may be damaged. After the clients reconnect, the cluster decides on their changes.
       return this.#fail(error);
     }
     member.held.clear();
-    this.#send(syncMessage(this.#replica, pack(changes)), member);
     this.#relay?.changed();
     this.#saveWithin(this.#members.size > 0 ? SAVE_MS : 0);
   }
@@ -171,7 +171,7 @@ export class Room {
     const { isEmpty } = this.#replica;
     // A document that was acknowledged is not new, and uploading it would undo the delete.
     if (isEmpty && member.acknowledged.length > 0) {
-      member.channel.tell("deleted", "the document was deleted");
+      member.tellDeleted();
       return this.leave(member);
     }
     member.serve(this.#replica);
@@ -181,6 +181,9 @@ export class Room {
   }
 
   async #storeHeld(member: Member): Promise<void> {
+    // The member moves to the end, so that a write that keeps failing does not block those of the others.
+    if (!this.#holding.delete(member)) return;
+    this.#holding.add(member);
     const refusal = await this.#replica.store([...member.held.values()]);
     this.#holding.delete(member);
     if (refusal) {
@@ -194,7 +197,7 @@ export class Room {
 
   #recover(error: unknown): void {
     if (error instanceof NotFound) {
-      for (const member of this.#members) member.channel.tell("deleted", error.message);
+      for (const member of this.#members) member.tellDeleted();
       this.#end();
     } else if (!(error instanceof MerganserError) || error instanceof Closed || isRefusal(error)) {
       this.#fail(error);
@@ -265,8 +268,4 @@ export class Room {
     this.#members.clear();
     this.#onEnd();
   }
-}
-
-function isTemporary(error: unknown): boolean {
-  return error instanceof Unresolved || (error instanceof MerganserError && isRetryable(error));
 }

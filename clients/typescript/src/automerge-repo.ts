@@ -4,10 +4,16 @@
 // document as unavailable when loading it takes a minute.
 
 import { randomUUID } from "node:crypto";
-import { type AutomergeRepoAccess, type AutomergeRepoConnectOptions, Connection } from "./automerge-repo-connection.js";
+import {
+  type AutomergeRepoAccess,
+  type AutomergeRepoConnectOptions,
+  Connection,
+  GATEWAY_PREFIX,
+} from "./automerge-repo-connection.js";
 import { Room } from "./automerge-repo-room.js";
 import { SHUTDOWN } from "./disconnects.js";
-import { Gateway, type GatewayOptions } from "./gateway.js";
+import { Overloaded } from "./errors.js";
+import { Gateway, type GatewayOptions, ROOMS_MAX } from "./gateway.js";
 import type { GatewaySocket } from "./sockets.js";
 
 export type { AutomergeRepoAccess, AutomergeRepoConnectOptions, GatewayOptions };
@@ -15,7 +21,7 @@ export type { AutomergeRepoAccess, AutomergeRepoConnectOptions, GatewayOptions }
 /** Any number of servers may open the same document. The heads that they advertise are on a write quorum. */
 export class AutomergeRepoAdapter {
   readonly #gateway: Gateway;
-  readonly #peerId = `merganser-${randomUUID()}`;
+  readonly #peerId = GATEWAY_PREFIX + randomUUID();
   readonly #rooms = new Map<string, Room>();
   readonly #connections = new Set<Connection>();
   #isClosed = false;
@@ -51,6 +57,7 @@ export class AutomergeRepoAdapter {
   #open(name: string): Room {
     let room = this.#rooms.get(name);
     if (!room) {
+      if (this.size >= ROOMS_MAX) throw new Overloaded(`the gateway has ${ROOMS_MAX} documents open`);
       room = new Room(this.#gateway, name, () => this.#rooms.delete(name));
       this.#rooms.set(name, room);
     }

@@ -53,7 +53,7 @@ export class AutomergeNode {
   }
 
   #apply(operation: Buffer): object {
-    if (this.writes === "lost") return this.#fail();
+    if (this.writes === "lost" || operation.includes("failing")) return this.#fail();
     if (operation.includes("refused")) return failure({ invalidValue: { kind: "too-large" } });
     if (String(operation) !== "fold") this.doc = Automerge.loadIncremental(this.doc ?? Automerge.init(), operation);
     const reply = this.#changed("documents");

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
@@ -136,6 +136,38 @@ test("a refused change reaches nobody, and closing saves the others", async (t) 
   );
 });
 
+test("a failing change blocks no other large one", async (t) => {
+  const node = nodeWithDocument();
+  const { open } = await serve(t, node);
+  const [one, other] = [await open(), await open()];
+  set(one, "failing", randomBytes(40_000));
+  await until(() => node.failures > 0);
+  set(other, "photo", randomBytes(40_000));
+  await until(() => acknowledged(other).includes("photo"));
+  // Closing would keep trying to save.
+  node.doc = undefined;
+});
+
+test("after a refused small change, a fresh copy can write", async (t) => {
+  const node = nodeWithDocument();
+  const { connect } = await serve(t, node);
+  const { repo, network } = await connect();
+  const handle = await repo.find<Fields>(DOCUMENT);
+  const messages = messagesOf(handle);
+  network.socket?.removeEventListener("close", network.onClose);
+  set(handle, "refused");
+  await until(() => network.socket?.readyState === WebSocket.CLOSED);
+  network.disconnect();
+  await connect({}, repo);
+  await until(() => messages[0]?.merganser === "refused");
+  assert.deepEqual(acknowledged(handle), ["tea"]);
+  await repo.removeFromCache(handle.documentId);
+  const fresh = await repo.find<Fields>(DOCUMENT);
+  set(fresh, "milk");
+  await until(() => acknowledged(fresh).includes("milk"));
+  assert.deepEqual({ ...node.doc }, { tea: 1, milk: 1 });
+});
+
 test("only a missing or forbidden document is unavailable", async (t) => {
   await assert.rejects((await serve(t, new AutomergeNode())).open(), /unavailable/);
   const node = nodeWithDocument();
@@ -163,6 +195,38 @@ test("a deleted document is not restored, even by a reconnect", async (t) => {
   assert.deepEqual([node.doc, rooms.size], [undefined, 0]);
 });
 
+test("an expired socket gets nothing, and closes after its pong", async (t) => {
+  const { rooms } = await serve(t, nodeWithDocument());
+  const calls: string[] = [];
+  const [send, ping, close, terminate] = ["send", "ping", "close", "terminate"].map((name) => () => calls.push(name));
+  const state = { OPEN: 1, readyState: 1, bufferedAmount: 0, binaryType: "" };
+  const socket = Object.assign(new EventEmitter(), state, { send, ping, close, terminate });
+  t.after(() => socket.emit("close"));
+  rooms.connect(socket, { expiresAt: 0 });
+  socket.emit("message", cbor.encode({ type: "join", senderId: "tab" }));
+  assert.deepEqual(calls, ["ping"]);
+  socket.emit("pong");
+  assert.deepEqual(calls, ["ping", "close"]);
+});
+
+test("too many documents leave the others syncing", async (t) => {
+  const node = nodeWithDocument();
+  const { connect } = await serve(t, node);
+  const { repo, network } = await connect({
+    access: (id) => (DOCUMENT.endsWith(id) ? "write" : new Promise(() => {})),
+  });
+  const handle = await repo.find<Fields>(DOCUMENT);
+  const [, data] = Automerge.generateSyncMessage(Automerge.init(), Automerge.initSyncState());
+  for (let count = 1; count < 1024; count++) {
+    const documentId = generateAutomergeUrl().split(":")[1];
+    network.socket?.send(cbor.encode({ type: "request", senderId: repo.peerId, documentId, data }));
+  }
+  await assert.rejects(repo.find(generateAutomergeUrl()), /unavailable/);
+  set(handle, "photo", randomBytes(40_000));
+  await until(() => acknowledged(handle).includes("photo"));
+  assert.equal(node.errors[0].name, "LimitReached");
+});
+
 test("expiry and bad messages close the socket", async (t) => {
   const { accept } = await serve(t, nodeWithDocument());
   const [, data] = Automerge.generateSyncMessage(Automerge.init(), Automerge.initSyncState());
@@ -171,12 +235,13 @@ test("expiry and bad messages close the socket", async (t) => {
     [{ expiresAt: Date.now() + 100 }, request, 4000],
     [{ access: () => Promise.reject(new Error("no database")) }, request, 1013],
     [{}, null, 4400],
+    [{}, { ...request, senderId: "merganser:tab" }, 4400],
     [{}, { ...request, data: Uint8Array.of(1) }, 4400],
     [{}, { ...request, documentId: "not an id" }, 4400],
   ] as const) {
     const socket = new WebSocket(accept(options));
     socket.on("open", () => {
-      socket.send(cbor.encode({ type: "join", senderId: "tab" }));
+      socket.send(cbor.encode({ type: "join", senderId: message?.senderId ?? "tab" }));
       socket.send(cbor.encode(message));
     });
     assert.equal((await once(socket, "close"))[0], code);
