@@ -28,7 +28,7 @@ const SLOW_TIMEOUT_MS = 60_000;
 const PAUSE_MS = 250;
 
 /** The state of the cluster's copy when a sync begins. */
-export interface Status extends Pick<QueryResult, "context" | "unresolved"> {
+export interface Status extends Pick<QueryResult, "context" | "unresolved" | "isPending"> {
   exists: boolean;
   heads: Automerge.Heads;
   /** The plugin asks for the operation `fold`, which makes later syncs cheaper. */
@@ -68,6 +68,7 @@ export class AutomergeKey {
       isFoldDue: fold === true,
       context: reply.context,
       unresolved: reply.unresolved,
+      isPending: reply.isPending,
     };
   }
 

@@ -149,7 +149,7 @@ export class Replica {
     const after = changes.length > 0 ? await this.pull() : undefined;
     if (after) {
       const absent = this.#hashesSince(after.heads);
-      if (heads.some((hash) => absent.has(hash))) throw quarantined();
+      if (heads.some((hash) => absent.has(hash))) throw whyAbsent(after);
     }
     this.acknowledge(heads);
     if (after?.isFoldDue) await this.#key.fold(undefined);
@@ -164,8 +164,12 @@ export class Replica {
       changes.filter(({ hash }) => !this.has(hash)),
       status,
     );
-    await this.save(await this.pull());
-    return changes.every(({ hash }) => this.has(hash)) ? undefined : (refusal ?? quarantined());
+    const after = await this.pull();
+    await this.save(after);
+    if (changes.every(({ hash }) => this.has(hash))) return undefined;
+    const error = refusal ?? whyAbsent(after);
+    if (error instanceof Unresolved) throw error;
+    return error;
   }
 
   free(): void {
@@ -177,6 +181,8 @@ export class Replica {
   }
 }
 
-function quarantined(): InvalidValue {
+/** Explains why a read lacks a change that was written. A merge that is still pending is no refusal. */
+function whyAbsent({ isPending }: Status): Error {
+  if (isPending) return new Unresolved("the cluster has not merged a change yet");
   return new InvalidValue("the cluster has quarantined a change; the query `?problems` says why");
 }
