@@ -199,9 +199,9 @@ fn a_bad_configuration_is_named_by_puts_and_merges() {
 #[test]
 fn the_parser_accepts_what_serde_json_accepts() {
     let mut accepted = 0;
-    for seed in 0..4000u32 {
-        let mut choices = Choices::new(&seed.to_le_bytes());
-        let mut text = generate::document(&(seed / 8).to_le_bytes()).into_bytes();
+    let mut choices = Choices::new(&[]);
+    for _ in 0..4000 {
+        let mut text = generate::document(&choices.next().to_le_bytes()).into_bytes();
         let at = choices.below(text.len() as u64) as usize;
         let byte = *choices.pick(b"{}[]\",:\\ \n\x00\x1f\x7f\xff-+.01eEu/");
         match choices.below(4) {
@@ -244,8 +244,8 @@ fn random_documents_merge_as_a_plain_model_does() {
     let read = |text: &str| serde_json::from_str::<Json>(text).unwrap();
     let rules: Vec<_> = (1..5).map(|depth| format!(r#""{}":"value""#, "/*".repeat(depth))).collect();
     let config = format!(r#"{{"rules":{{{}}}}}"#, rules.join(","));
-    for seed in 0..300u32 {
-        let mut choices = Choices::new(&seed.to_le_bytes());
+    let mut choices = Choices::new(&[]);
+    for _ in 0..300 {
         let texts = [0, 1, 2].map(|_| {
             // Enough shuffled members that matching them needs the sorted index.
             let mut members = vec![format!(r#""doc":{}"#, generate::document(&choices.next().to_le_bytes()))];
@@ -357,8 +357,8 @@ fn a_union_never_picks_between_values() {
 #[test]
 fn random_list_edits_apply_or_are_reported() {
     let mut exact = 0;
-    for seed in 0..3000u32 {
-        let mut choices = Choices::new(&seed.to_le_bytes());
+    let mut choices = Choices::new(&[]);
+    for _ in 0..3000 {
         let old: Vec<u64> = (0..8).collect();
         let mut sides = [old.clone(), old.clone()];
         for step in 0..2 + choices.below(5) {

@@ -98,8 +98,8 @@ fn binary_values_bad_configurations_and_excess_are_named() {
 
 #[test]
 fn random_edits_lose_no_added_line_and_restore_no_line_that_both_removed() {
-    for seed in 0..1000u32 {
-        let mut choices = Choices::new(&seed.to_le_bytes());
+    let mut choices = Choices::new(&[]);
+    for case in 0..1000u32 {
         let old = "abcdefgh";
         let [earlier, later] = ["012", "789"].map(|added| {
             let mut text: Vec<char> = old.chars().filter(|_| choices.below(5) > 0).collect();
@@ -113,7 +113,7 @@ fn random_edits_lose_no_added_line_and_restore_no_line_that_both_removed() {
         for line in old.chars().chain("012789".chars()) {
             let sides = usize::from(earlier.contains(line)) + usize::from(later.contains(line));
             let is_kept = sides == if old.contains(line) { 2 } else { 1 };
-            assert!(if is_kept { both.contains(line) } else { sides > 0 || !both.contains(line) }, "{seed}");
+            assert!(if is_kept { both.contains(line) } else { sides > 0 || !both.contains(line) }, "{case}");
             if !strict.starts_with("both sides") {
                 assert_eq!(strict.matches(line).count(), usize::from(is_kept), "{earlier} {later}");
             }

@@ -113,21 +113,21 @@ impl<T: Type> Cluster<T> {
 
 /// Checks the laws on random histories, and passes each final answer to `is_right`.
 fn check<T: Type>(write: fn(u64) -> String, removal: &'static str, is_right: fn(&str, &Ledger) -> bool) {
-    let seeds: u64 = if std::env::var_os("MERGANSER_LONG_TESTS").is_some() { 1_500 } else { 40 };
-    for seed in 0..seeds {
-        let mut choices = Choices::new(&seed.to_le_bytes());
+    let cases: u64 = if std::env::var_os("MERGANSER_LONG_TESTS").is_some() { 1_500 } else { 40 };
+    let mut choices = Choices::new(&[]);
+    for case in 0..cases {
         let (nodes, sides) = ([1, 2, 3, 4, 5].map(Node::<T>::new), [0, 0, 1, 1, 2]);
         let mut cluster =
             Cluster { nodes, sides, known: Default::default(), ledger: Ledger::default(), write, removal };
         let states = cluster.run(&mut choices);
         for _ in 0..10 {
             let [a, b, c] = [(); 3].map(|()| choices.pick(&states));
-            assert_eq!(merge::<T>(&merge::<T>(a, b), c), merge::<T>(&merge::<T>(c, b), a), "seed {seed}");
+            assert_eq!(merge::<T>(&merge::<T>(a, b), c), merge::<T>(&merge::<T>(c, b), a), "case {case}");
         }
         cluster.sides = [0; NODES];
         cluster.gather(0);
         let answer = cluster.nodes[0].read("");
-        assert!(is_right(&answer, &cluster.ledger), "seed {seed}: {answer}");
+        assert!(is_right(&answer, &cluster.ledger), "case {case}: {answer}");
         for at in 0..NODES {
             cluster.gather(at);
             let node = &mut cluster.nodes[at];
@@ -136,7 +136,7 @@ fn check<T: Type>(write: fn(u64) -> String, removal: &'static str, is_right: fn(
                 node.grow_old(true);
             }
             node.retire(&[node.actor]);
-            assert_eq!(node.read(""), answer, "seed {seed}");
+            assert_eq!(node.read(""), answer, "case {case}");
         }
     }
 }
