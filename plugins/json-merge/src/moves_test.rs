@@ -107,10 +107,24 @@ fn another_object_with_the_id_is_no_move() {
     check(
         "'':'removal-wins'",
         "{'users':[{'id':7,'name':'a'}]} | {'users':[],'posts':[{'id':6},{'id':7,'title':'t'}]} | {'users':[{'id':7,'name':'b'}]} | {'users':[],'posts':[{'id':6},{'id':7,'title':'t'}]} | !/users
-         {'x':[{'id':1,'t':'a'}]} | {'x':[],'y':[{'id':1,'t':'b'}]} | {'x':[{'id':1,'t':'c'}]} | {'x':[],'y':[{'id':1,'t':'b'}]} | !/x
          {'x':[A,B('t':1)],'y':[A]} | {'x':[A],'y':[A,B('t':2)]} | {'x':[A,B('t':3)],'y':[A]} | {'x':[A],'y':[A,B('t':2)]} | !/x
          {'x':[A,B]} | {'x':[A],'y':[A]} | {'x':[A('n':1)]} | {'x':[A('n':1)],'y':[A]} | =/x",
     );
+}
+
+#[test]
+fn a_moved_and_edited_card_is_not_duplicated() {
+    let rows = [
+        // Its new column was empty.
+        "{'x':[{'id':9,'t':'a'}]} | {'y':[{'id':9,'t':'b'}]} | {'z':[{'id':9,'t':'a'}]} | {'y':[],'z':[{'id':9,'t':'b'}]}",
+        // It exchanged a member.
+        "{'x':[A('t':'a','due':5)]} | {'y':[A('t':'a','end':6)]} | {'z':[A('t':'a','due':5)]} | {'y':[],'z':[A('t':'a','end':6)]}",
+        // Another card has a copy.
+        "{'w':[A],'x':[A,B,C]} | {'w':[A],'x':[A,B],'y':[C('n':1)]} | {'w':[A],'x':[A,B,C('n':2)]} | {'w':[A],'x':[A,B],'y':[C('n':2)]}",
+        // Another card has the id of a column.
+        "[A('k':[A,C]),B] | [A('k':[A]),B('k':[C('n':1)])] | [A('k':[A,C('n':2)]),B] | [A('k':[A]),B('k':[C('n':2)])]",
+    ];
+    check("", &rows.join("\n"));
 }
 
 #[test]

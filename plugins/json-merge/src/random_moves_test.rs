@@ -255,7 +255,7 @@ fn pairs_on_different_cards_take_effect() {
             exact += u32::from(is_exact);
         }
         println!("{shape:?}: {exact} exact results");
-        assert!(exact > 900, "{exact}");
+        assert!(exact > if shape == Shape::Tree { 900 } else { 990 }, "{exact}");
     }
 }
 

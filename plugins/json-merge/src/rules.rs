@@ -65,7 +65,7 @@ pub(crate) struct Scope<'a> {
     pub(crate) edits: Edits,
     pub(crate) removals: Removals,
     pub(crate) arrays: &'a Arrays,
-    depth: usize,
+    pub(crate) depth: usize,
     /// The rules for longer paths that begin with this one.
     deeper: Vec<&'a Rule>,
 }

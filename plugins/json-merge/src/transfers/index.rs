@@ -17,6 +17,7 @@ pub(super) struct Entry<'a> {
     pub(super) removals: Removals,
     /// 0 for the base, and then the sides.
     version: usize,
+    depth: usize,
     id_token: u32,
     array_name_token: u32,
 }
@@ -30,7 +31,7 @@ pub(super) struct Object<'a> {
 #[derive(Default)]
 pub(super) struct Index<'a> {
     pub(super) objects: Vec<Object<'a>>,
-    /// The sorted serial numbers of the arrays with an id that another object of the same shape has too.
+    /// The sorted serial numbers of the arrays in which at least half of the elements have a reused id.
     with_local_ids: Vec<u32>,
 }
 
@@ -43,14 +44,21 @@ impl<'a> Index<'a> {
         }
         let mut entries: Vec<_> = collector.entries.iter().collect();
         entries.sort_unstable_by_key(|it| (it.id_token, it.array_name_token, it.value.serial()));
-        let mut index = Index::default();
+        let (mut index, mut reused) = (Index::default(), Vec::<&Entry<'_>>::new());
         for group in entries.chunk_by(|one, other| one.id_token == other.id_token) {
             if !index.add_if_unique(group) {
                 index.add_by_array_name(group);
-                index.note_local_ids(group);
+                reused.extend(with_reused_id(group));
             }
         }
-        index.with_local_ids.sort_unstable();
+        reused.sort_unstable_by_key(|it| (it.array.serial(), it.value.serial()));
+        reused.dedup_by_key(|it| it.value.serial());
+        for entries in reused.chunk_by(|one, other| one.array.serial() == other.array.serial()) {
+            // A few copies say nothing about the other elements.
+            if 2 * entries.len() >= entries[0].array.children().count() {
+                index.with_local_ids.push(entries[0].array.serial());
+            }
+        }
         index
     }
 
@@ -89,17 +97,21 @@ impl<'a> Index<'a> {
             }
         }
     }
+}
 
-    fn note_local_ids(&mut self, group: &[&Entry<'a>]) {
-        let mut previous = [None; 3];
-        for entry in group {
-            if let Some(other) = previous[entry.version].replace(entry)
-                && have_same_shape(entry, other)
-            {
-                self.with_local_ids.extend([entry.array.serial(), other.array.serial()]);
-            }
+/// Takes the entries of one id, and returns those whose version has another object of the same kind among them.
+fn with_reused_id<'a, 'b>(group: &[&'b Entry<'a>]) -> Vec<&'b Entry<'a>> {
+    let (mut previous, mut reused) = ([None; 3], Vec::new());
+    for &entry in group {
+        // The shape alone would take column 1 and card 1 for one kind, because both have a title.
+        if let Some(other) = previous[entry.version].replace(entry)
+            && (entry.depth == other.depth || entry.array_name_token == other.array_name_token)
+            && have_same_shape(entry, other)
+        {
+            reused.extend([entry, other]);
         }
     }
+    reused
 }
 
 struct Collector<'a> {
@@ -127,14 +139,23 @@ impl<'a> Collector<'a> {
     /// Not inlined, so that the recursion above takes little stack.
     #[inline(never)]
     fn add_elements(&mut self, array: Value<'a>, field: &str, scope: &Scope<'_>) {
-        let (version, removals) = (self.version, scope.below(None).removals);
+        let (version, depth, removals) = (self.version, scope.depth, scope.below(None).removals);
         let array_name_token = self.tokens.intern(array.name()).0;
         for value in array.children() {
             if let Some(id) = value.id(field) {
                 let mut meaning = id.meaning();
                 meaning.extend(field.as_bytes());
                 let id_token = self.tokens.intern(meaning.into()).0;
-                self.entries.push(Entry { value, id, array, removals, version, id_token, array_name_token });
+                self.entries.push(Entry {
+                    value,
+                    id,
+                    array,
+                    removals,
+                    version,
+                    depth,
+                    id_token,
+                    array_name_token,
+                });
             }
         }
     }

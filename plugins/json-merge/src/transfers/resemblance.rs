@@ -19,16 +19,17 @@ pub(super) fn judge(old: &Entry<'_>, new: &Entry<'_>, index: &Index<'_>) -> Rese
     if id.len() >= GLOBAL_ID_BYTES || old.value.meaning() == new.value.meaning() {
         return Resemblance::Same;
     }
-    if index.has_local_ids(old.array) || index.has_local_ids(new.array) || !have_same_shape(old, new) {
+    if index.has_local_ids(old.array) || index.has_local_ids(new.array) {
         return Resemblance::Different;
     }
-    // Only numbers are commonly counted anew in each array.
     let is_kept = |[one, other]: &[Value<'_>; 2]| !is_default(*one) && one.meaning() == other.meaning();
-    if !id.iter().all(u8::is_ascii_digit) || common_members(old, new).iter().any(is_kept) {
-        return Resemblance::Same;
+    match (have_same_shape(old, new), common_members(old, new).iter().any(is_kept)) {
+        (true, true) => Resemblance::Same,
+        (false, false) => Resemblance::Different,
+        // Only numbers are commonly counted anew in each array.
+        _ if id.iter().all(u8::is_ascii_digit) => Resemblance::Guessed,
+        _ => Resemblance::Same,
     }
-    // If the arrays counted separately, other elements would probably have shown that.
-    if new.array.children().nth(1).is_some() { Resemblance::Guessed } else { Resemblance::Different }
 }
 
 /// Returns whether two thirds of the smaller object's names, apart from the id, are in the other one too.
