@@ -63,6 +63,11 @@ export class IdSet implements Ids {
     return true;
   }
 
+  /** Returns the clients whose first clock is in the set, which are those of a state vector. */
+  startedClients(): number[] {
+    return [...this.clients.keys()].filter((client) => this.has(client, 0));
+  }
+
   /** Returns a client's first clock that is not in the set, which is its entry in a state vector. */
   nextClock(client: number): number {
     return this.missing(client, 0, Infinity)[0].clock;

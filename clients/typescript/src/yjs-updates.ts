@@ -26,10 +26,6 @@ export class Stored {
   /** An upper estimate of the document's size in the cluster. */
   bytes = 0;
 
-  get isEmpty(): boolean {
-    return this.structs.clients.size === 0 && this.deletions.clients.size === 0;
-  }
-
   add({ structs, ds }: Decoded): void {
     for (const struct of structs) {
       const { client, clock } = struct.id;

@@ -1,7 +1,7 @@
 // Finds the updates that Yjs would apply and the `yjs` plugin would reject for their form.
 
 import * as Y from "yjs";
-import { InvalidValue } from "./errors.js";
+import { InvalidValue, TooLarge } from "./errors.js";
 import { firstEndingAfter, type Ids, IdSet } from "./yjs-ids.js";
 import { byClient, decode, type Part, referencesOf, type Struct, structParts } from "./yjs-parts.js";
 import { idsOf } from "./yjs-updates.js";
@@ -39,6 +39,11 @@ export function validate(doc: Y.Doc, update: Uint8Array): { structs: Part[]; del
   } catch (cause) {
     throw new InvalidValue(`the Yjs update is invalid: ${(cause as Error).message}`, { cause });
   }
+}
+
+/** Returns whether a write failed because of its content. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof TooLarge || error instanceof InvalidValue;
 }
 
 function checkRange(clock: number, len: number): void {

@@ -30,8 +30,6 @@ export interface State {
   updates: (Decoded & { bytes: Uint8Array })[];
   isWhole: boolean;
   context: Uint8Array | undefined;
-  /** Whether the key was deleted or has expired. It may have been written again since. */
-  wasRemoved: boolean;
   unresolved: string | undefined;
   /** Whether the key is unresolved only until the plugin has validated a put. */
   isPending: boolean;
@@ -65,8 +63,8 @@ export class DocumentWatch {
     this.#request.cursor = NO_CURSOR;
   }
 
-  /** Waits for a change. `exists` says whether the key is known to have been written. */
-  async poll(exists: boolean): Promise<Polled> {
+  /** Waits for a change. */
+  async poll(): Promise<Polled> {
     const isListing = this.#request.cursor.length === 0;
     const vector = isListing ? undefined : this.#vector();
     const query = vector && Buffer.from(`?since=${Buffer.from(Y.encodeStateVector(vector)).toString("hex")}`);
@@ -80,7 +78,7 @@ export class DocumentWatch {
       this.restart();
       if (this.#poller.survives(error)) return { type: "interrupted", error: typed(error) };
       // Unlike a query, a plain read needs no plugin, and its answer may have any size.
-      if (query) return this.poll(exists);
+      if (query) return this.poll();
       throw error;
     }
     this.#request.cursor = Buffer.from(polled.cursor);
@@ -91,44 +89,29 @@ export class DocumentWatch {
     if (isFound && vector) {
       if (polled.reset || state.unresolved !== undefined || !this.#continues(state, vector)) {
         this.restart();
-        return this.poll(exists);
+        return this.poll();
       }
       state.isWhole = false;
       for (const [client, clock] of vector) if (clock > 0) state.stored.structs.add(client, 0, clock);
-    } else if (!isFound && !exists && !isListing) {
-      // A first write may have been acknowledged during the poll. Only a later read tells whether it is gone.
-      this.restart();
-      return { type: "unchanged" };
     }
     this.#isResolved = state.unresolved === undefined;
-    if (this.#isResolved) {
-      state.wasRemoved = isFound ? this.#isUnrelated(state) : exists;
-      this.#record(state);
-    }
+    if (this.#isResolved) this.#record(state);
     return state;
   }
 
   /** Returns the state vector to ask with, unless the answer could not be checked. */
   #vector(): Map<number, number> | undefined {
     if (!this.#isResolved) return undefined;
-    const clocks = this.#clients().map((client) => ({ client, next: this.#delivered.nextClock(client) }));
+    const clocks = this.#delivered
+      .startedClients()
+      .map((client) => ({ client, next: this.#delivered.nextClock(client) }));
     const longest = clocks.sort((a, b) => b.next - a.next).slice(0, VECTOR_CLIENTS_MAX);
     if (longest.every(({ client }) => this.#large.has(client))) return undefined;
     return new Map(longest.map(({ client, next }) => [client, this.#large.has(client) ? next : next - 1]));
   }
 
-  /** Returns the clients whose first edit has been delivered. */
-  #clients(): number[] {
-    return [...this.#delivered.clients.keys()].filter((client) => this.#delivered.has(client, 0));
-  }
-
   #continues({ stored }: State, vector: Map<number, number>): boolean {
     return [...vector].every(([client, clock]) => this.#large.has(client) || stored.structs.has(client, clock));
-  }
-
-  #isUnrelated({ stored }: State): boolean {
-    const clients = this.#clients();
-    return clients.length > 0 && !clients.some((client) => stored.structs.has(client, 0));
   }
 
   #record({ stored, updates }: State): void {
@@ -159,15 +142,7 @@ export class DocumentWatch {
     }
     for (const update of updates) stored.add(update);
     const isPending = causeOf(reply?.resolution) === wire.Unresolved_Cause.CAUSE_PENDING;
-    return {
-      type: "state",
-      stored,
-      updates,
-      isWhole: true,
-      context: reply?.context,
-      wasRemoved: false,
-      unresolved: entry?.unresolved,
-      isPending,
-    };
+    const unresolved = entry?.unresolved;
+    return { type: "state", stored, updates, isWhole: true, context: reply?.context, unresolved, isPending };
   }
 }

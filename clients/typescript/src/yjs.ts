@@ -9,10 +9,8 @@ import {
   Closed,
   InvalidArgument,
   InvalidContext,
-  InvalidValue,
   type MerganserError,
   Stale,
-  TooLarge,
   Unavailable,
   Uncertain,
   Unresolved,
@@ -23,7 +21,7 @@ import { isTemporary } from "./retry.js";
 import { decode, encodeUpdate, OPERATION_BYTES_MAX, sizeOf } from "./yjs-parts.js";
 import { Capacity, growthOf, measure, updatesFor } from "./yjs-size.js";
 import { Authors, missingEdits, Stored } from "./yjs-updates.js";
-import { validate } from "./yjs-validate.js";
+import { isRefusal, validate } from "./yjs-validate.js";
 import { DocumentWatch, type State } from "./yjs-watch.js";
 
 export { copyContent } from "./yjs-copy.js";
@@ -90,6 +88,9 @@ export class YjsRemote {
   #unconfirmed: Uint8Array | undefined;
   /** The updates that waited for a dependency after the latest transaction. */
   #waiting: Uint8Array[];
+  /** The clients whose edits the key had at the latest read, or else after the first write. */
+  #seen: { clients: number[]; context: Uint8Array | undefined } | undefined;
+  #mayBeRemoved = false;
   #isRemoved = false;
   #isLoaded = false;
   /** Whether the document may have something that the cluster lacks. */
@@ -268,7 +269,8 @@ export class YjsRemote {
         await this.#checkPolicy();
         watch.restart();
         while (!signal.aborted) {
-          const polled = await watch.poll(!this.#stored.isEmpty);
+          const polled = await watch.poll();
+          if (polled.type === "state") await this.#closeIfRemoved(polled);
           if (this.#end) return;
           if (polled.type === "interrupted") {
             this.#receiveFailure = polled.error;
@@ -302,14 +304,36 @@ export class YjsRemote {
     }
   }
 
-  /** Applies a state of the key to the document. */
-  #take({ stored, updates, context, isWhole, wasRemoved, unresolved, isPending }: State): void {
-    if (wasRemoved && this.#options.onRemoved) {
-      this.#isRemoved = true;
-      queueMicrotask(this.#options.onRemoved);
-      this.#finish(new Closed("the Yjs document was deleted, or has expired"));
-      return;
+  /** A removed key has none of its earlier clients, even if it was written again. But so may a replica that lags. */
+  async #closeIfRemoved({ stored, unresolved }: State): Promise<void> {
+    const { onRemoved } = this.#options;
+    if (!onRemoved || !this.#seen) return;
+    const { clients, context } = this.#seen;
+    this.#mayBeRemoved = unresolved === undefined && !clients.some((client) => stored.structs.has(client, 0));
+    if (!this.#mayBeRemoved) return;
+    try {
+      const options = { atLeast: context, signal: this.#stop.signal };
+      const answer = await this.#keyspace.query(this.#key, "?state-vector", options);
+      const clocks = answer.result && Y.decodeStateVector(answer.result);
+      this.#isRemoved = answer.unresolved === undefined && !clients.some((client) => clocks?.has(client));
+    } catch (error) {
+      // Truncating invalidates all contexts. After `Stale`, no replica knows of a removal, so the edits are stored again.
+      if (error instanceof InvalidContext) this.#isRemoved = true;
+      else if (!(error instanceof Stale)) throw error;
     }
+    this.#mayBeRemoved = false;
+    if (!this.#isRemoved) return;
+    queueMicrotask(onRemoved);
+    this.#finish(new Closed("the Yjs document was deleted, or has expired"));
+  }
+
+  #recordSeen(context: Uint8Array | undefined): void {
+    const clients = this.#stored.structs.startedClients();
+    if (clients.length > 0) this.#seen = { clients, context };
+  }
+
+  /** Applies a state of the key to the document. */
+  #take({ stored, updates, context, isWhole, unresolved, isPending }: State): void {
     if (isPending && updates.length === 0 && !this.#isLoaded) {
       throw new Unresolved(`the cluster has not validated the document yet: ${unresolved}`);
     }
@@ -342,6 +366,7 @@ export class YjsRemote {
     }
     this.#reportedUnresolved = unresolved;
     this.#stored = stored;
+    if (unresolved === undefined) this.#recordSeen(context);
     this.#isLoaded = true;
   }
 
@@ -392,7 +417,13 @@ export class YjsRemote {
 
   async #sendMissing(): Promise<void> {
     // An update has the same effect however often it arrives, so an uncertain write is simply made again.
-    if (this.#uncertain) await this.#write([this.#uncertain]).catch(ignoreRefusal);
+    try {
+      if (this.#uncertain) await this.#write([this.#uncertain]);
+    } catch (error) {
+      ignoreRefusal(error);
+      // The watch may have delivered the first attempt, which no quorum has confirmed.
+      this.#unconfirmed = this.#seen?.context ?? this.#unconfirmed;
+    }
     const context = this.#lastSaved > this.#acknowledged ? this.#unconfirmed : undefined;
     try {
       const updates = this.#updatesBeyond(this.#stored);
@@ -437,19 +468,22 @@ export class YjsRemote {
   async #write(updates: Uint8Array[], context?: Uint8Array): Promise<void> {
     const { signal } = this.#stop;
     for (const update of updates) {
+      if (this.#mayBeRemoved) throw new Unavailable("the Yjs document is missing", false);
       const written = decode(update);
       this.#written = new Stored();
       this.#written.add(written);
       this.#uncertain = undefined;
+      let reply: { context: Uint8Array };
       try {
-        if (update.length <= OPERATION_BYTES_MAX) await this.#keyspace.apply(this.#key, update, { context, signal });
-        else await this.#keyspace.join(this.#key, update, { signal });
+        if (update.length > OPERATION_BYTES_MAX) reply = await this.#keyspace.join(this.#key, update, { signal });
+        else reply = await this.#keyspace.apply(this.#key, update, { context, signal });
       } catch (error) {
         if (isTemporary(error)) this.#uncertain = update;
         throw error;
       }
       this.#stored.bytes += growthOf(this.#stored.missing(written));
       this.#stored.add(written);
+      if (!this.#seen) this.#recordSeen(reply.context);
     }
   }
 
@@ -490,11 +524,6 @@ export class YjsRemote {
 /** Returns the structs and the deletions that Yjs holds back until a dependency arrives. */
 function waitingUpdates({ store }: Y.Doc): Uint8Array[] {
   return [store.pendingStructs?.update ?? null, store.pendingDs].filter((update) => update !== null);
-}
-
-/** Returns whether a write failed because of its content. */
-function isRefusal(error: unknown): boolean {
-  return error instanceof TooLarge || error instanceof InvalidValue;
 }
 
 function ignoreRefusal(error: unknown): void {

@@ -29,7 +29,7 @@ class Node {
   lateFailure: object | undefined;
   /** Whether the state awaits validation. */
   isPending = false;
-  /** Whether writes go to replicas that lack what was read. */
+  /** Whether requests go to replicas that lack what was read. */
   isStale = false;
   /** The size of each value that a watch has delivered. */
   readonly delivered: number[] = [];
@@ -98,7 +98,10 @@ async function start(t: TestContext) {
     t,
     {
       watch: (request) => node.watch(request),
-      query: () => node.readFailure ?? wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND }),
+      query: ({ atLeast }) => {
+        if (atLeast.length > 0 && node.isStale) return failure({ stale: {} });
+        return node.readFailure ?? wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND, heedsAtLeast: true });
+      },
       apply: ({ op, context }) =>
         context.length > 0 && node.isStale ? failure({ stale: {} }) : node.write("apply", op),
       put: ({ value }) => node.write("put", value),
@@ -467,6 +470,15 @@ test("a removal is noticed, even if a write follows it", async (t) => {
   await open().remote.flush();
   node.change({ state: second });
   await eventually(() => node.doc.getText().toString() === "ba");
+});
+
+test("a replica that lags is not taken for a removal", async (t) => {
+  const { node, open } = await start(t);
+  node.change({ state: Buffer.from(updateOf(new Y.Doc(), (doc) => doc.getText().insert(0, "tea"))) });
+  await open({ onRemoved: () => assert.fail("removed") }).remote.loaded();
+  node.change({ state: undefined, isStale: true });
+  await eventually(() => node.state !== undefined);
+  assert.equal(node.doc.getText().toString(), "tea");
 });
 
 test("relayed updates are stored only on demand", async (t) => {
