@@ -13,9 +13,11 @@ export interface Disconnect {
 export const SHUTDOWN: Disconnect = { code: 1001, reason: "shutdown" };
 export const UNAVAILABLE: Disconnect = { code: 1013, reason: "unavailable" };
 export const EXPIRED: Disconnect = { code: 4000, reason: "expired" };
+export const RESYNC: Disconnect = { code: 4001, reason: "resync" };
 export const INVALID: Disconnect = { code: 4400, reason: "invalid" };
 export const REMOVED: Disconnect = { code: 4404, reason: "removed" };
 export const TOO_LARGE: Disconnect = { code: 4413, reason: "too-large" };
+export const REFUSED: Disconnect = { code: 4422, reason: "refused" };
 
 /** Returns what to tell a client whose message caused `error`. */
 export function refusal(error: unknown): Disconnect {

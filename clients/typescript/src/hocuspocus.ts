@@ -3,13 +3,18 @@
 import type * as hocuspocus from "@hocuspocus/server";
 import { isTransactionOrigin } from "@hocuspocus/server";
 import { messageYjsSyncStep1 } from "y-protocols/sync";
-import { type Disconnect, EXPIRED, refusal, remainingMs, REMOVED, UNAVAILABLE } from "./disconnects.js";
-import { Closed, MerganserError } from "./errors.js";
+import { type Disconnect, EXPIRED, refusal, REFUSED, remainingMs, REMOVED, UNAVAILABLE } from "./disconnects.js";
+import { Closed, InvalidArgument, MerganserError } from "./errors.js";
 import type { GatewayOptions } from "./gateway.js";
 import { HeldAcks } from "./hocuspocus-acks.js";
+import { toKey } from "./input.js";
 import { type Room, Rooms } from "./room.js";
 
 export type { GatewayOptions };
+
+// As a range in package.json, this would keep npm from installing the client beside any other version.
+const MAJOR_VERSION = 4;
+const MINOR_VERSION_MIN = 8;
 
 /** What the extension reads from a connection's context, as `onAuthenticate` returns it. */
 export interface MerganserContext {
@@ -42,7 +47,13 @@ export class MerganserExtension implements hocuspocus.Extension {
    * Hocuspocus reports a failed load as a denied permission, after which the provider does not try again. Closing the
    * socket makes it reconnect, but no hook gets the socket before the load.
    */
-  async onConfigure({ instance }: hocuspocus.onConfigurePayload): Promise<void> {
+  async onConfigure({ instance, version }: hocuspocus.onConfigurePayload): Promise<void> {
+    const [major, minor] = version.split(".").map(Number);
+    if (major !== MAJOR_VERSION || minor < MINOR_VERSION_MIN) {
+      throw new InvalidArgument(
+        `the extension needs Hocuspocus ^${MAJOR_VERSION}.${MINOR_VERSION_MIN}, not ${version}`,
+      );
+    }
     const sockets = new WeakMap<Request, hocuspocus.WebSocketLike>();
     const handleConnection = instance.handleConnection.bind(instance);
     instance.handleConnection = (socket: hocuspocus.WebSocketLike, request, ...rest) => {
@@ -51,6 +62,8 @@ export class MerganserExtension implements hocuspocus.Extension {
     };
     const createDocument = instance.createDocument.bind(instance);
     instance.createDocument = async (name, request, socketId, config, context?: MerganserContext) => {
+      // A reconnect would not cure a bad name, and would interrupt the socket's other documents.
+      toKey(name);
       const socket = sockets.get(request);
       // Hocuspocus sends everybody's presence before any hook sees the connection.
       if (socket && this.#remainingMs(context?.expiresAt, name) === 0) {
@@ -71,6 +84,13 @@ export class MerganserExtension implements hocuspocus.Extension {
   async onLoadDocument({ document, instance }: hocuspocus.onLoadDocumentPayload): Promise<void> {
     const room = this.#rooms.open(document.name, document.awareness, (why) => {
       for (const connection of document.getConnections()) disconnect(connection, why);
+      // Direct connections must neither keep the document from being opened again, nor edit it in vain.
+      if (document.directConnectionsCount > 0) {
+        document.directConnectionsCount = 0;
+        document.transact = () => {
+          throw new Closed(`the document was closed (${why.reason}); open it again`);
+        };
+      }
       // If the room ends during a later extension's load, no connection will ever leave the document.
       const unload = async (): Promise<void> => {
         await instance.loadingDocuments.get(document.name);
@@ -93,13 +113,15 @@ export class MerganserExtension implements hocuspocus.Extension {
   }
 
   async beforeSync({ connection, document, type, payload }: hocuspocus.beforeSyncPayload): Promise<void> {
+    const room = this.#room(document);
     try {
-      if (type !== messageYjsSyncStep1 && !connection.readOnly) this.#room(document).check(payload);
+      if (type !== messageYjsSyncStep1 && !connection.readOnly) room.check(payload);
       this.#client(connection).acks.expect(type, payload);
     } catch (error) {
       this.#rooms.report(error, document.name);
       throw rejection(refusal(error));
     }
+    if (type === messageYjsSyncStep1 && room.isRemovedCopy(payload)) throw rejection(REMOVED);
   }
 
   /** A direct connection has no acknowledgements. Instead, its `disconnect` waits for this hook. */
@@ -109,7 +131,7 @@ export class MerganserExtension implements hocuspocus.Extension {
     const room = this.#room(document);
     await room.flush(() => isStopping(instance));
     if (room.end) {
-      const error = new Closed(`a direct connection's edits may not be stored (${room.end.reason}); disconnect it`);
+      const error = new Closed(`a direct connection's edits may not be stored (${room.end.reason})`);
       this.#rooms.report(error, document.name);
     }
   }
@@ -167,8 +189,8 @@ export class MerganserExtension implements hocuspocus.Extension {
 }
 
 function disconnect(connection: hocuspocus.Connection, why: Disconnect): void {
-  // A provider reconnects only when its socket closes. It would then upload a removed document again.
-  if (why !== REMOVED) connection.webSocket.close(why.code, why.reason);
+  // A provider reconnects only when its socket closes. In these cases, it would only bring the same copy again.
+  if (why !== REMOVED && why !== REFUSED) connection.webSocket.close(why.code, why.reason);
   connection.close(why);
 }
 

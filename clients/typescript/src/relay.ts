@@ -29,6 +29,11 @@ export interface RelayHandlers {
   onError(error: Error): void;
 }
 
+/** The hash leaves room for the sort key, and lets several keyspaces of documents share one relay. */
+export function partitionOf(documents: Keyspace, name: string): string {
+  return createHash("sha256").update(`${documents.name}/${name}`).digest("base64url");
+}
+
 export class Relay {
   readonly #keyspace: Keyspace;
   readonly #partition: string;
@@ -41,8 +46,7 @@ export class Relay {
 
   constructor(keyspaces: { documents: Keyspace; relay: Keyspace }, name: string, handlers: RelayHandlers) {
     this.#keyspace = keyspaces.relay;
-    // The hash leaves room for the sort key, and lets several keyspaces of documents share one relay.
-    this.#partition = createHash("sha256").update(`${keyspaces.documents.name}/${name}`).digest("base64url");
+    this.#partition = partitionOf(keyspaces.documents, name);
     this.#handlers = handlers;
     this.#publishing = this.#publish();
     void this.#watch();

@@ -1,15 +1,20 @@
 // A Yjs document that a gateway has open. The room loads it, paces its saves, and connects it to the relay.
 
 import type { Awareness } from "y-protocols/awareness";
-import { type Disconnect, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
-import { Closed, InvalidArgument, InvalidValue, Overloaded, Uncertain } from "./errors.js";
+import * as Y from "yjs";
+import { type Disconnect, REFUSED, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
+import { Closed, Overloaded, Uncertain } from "./errors.js";
 import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS } from "./gateway.js";
+import { partitionOf } from "./relay.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
+import { isRefusal } from "./yjs-validate.js";
 import { YjsRemote } from "./yjs.js";
 
 /** Shorter than the 30 seconds after which providers leave a silent server. */
 const LOAD_MS = 20_000;
 const FLUSH_MS = 10_000;
+/** How long the relay remembers a removed document. The cluster collects its tombstone within minutes. */
+const REMOVAL_MS = 30 * 24 * 3_600_000;
 
 /** A gateway with its rooms. */
 export class Rooms extends Gateway {
@@ -38,6 +43,9 @@ export class Room {
   readonly #awareness: Awareness;
   readonly #onEnd: (why: Disconnect) => void;
   readonly #remote: YjsRemote;
+  /** The key in the relay that holds the state vector of a removed document of this name. */
+  readonly #removalKey: string;
+  #removedClients: number[] = [];
   #relay: RoomRelay | undefined;
   #adoption: NodeJS.Timeout | undefined;
   #isHurrying = false;
@@ -57,12 +65,13 @@ export class Room {
     this.#name = name;
     this.#awareness = awareness;
     this.#onEnd = onEnd;
+    this.#removalKey = `removed/${partitionOf(gateway.documents, name)}`;
     this.#remote = new YjsRemote(gateway.documents, name, awareness.doc, {
       batchMs: SAVE_MS,
       isRelayed: (origin) => origin instanceof Relayed,
       onRemoved: () => void this.close(REMOVED),
       onError: (error) => {
-        gateway.report(withPolicyHint(error, gateway.documents.name), name);
+        gateway.report(error, name);
         if (this.#remote.status === "closed") void this.close(UNAVAILABLE);
       },
     });
@@ -77,6 +86,8 @@ export class Room {
   async load(): Promise<void> {
     try {
       await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkRelay()]);
+      const { value: removed } = await this.#gateway.relay.get(this.#removalKey);
+      if (removed) this.#removedClients = [...Y.decodeStateVector(removed).keys()];
       if (this.#end) throw new Closed("the document was closed while it loaded");
     } catch (error) {
       if (!this.#end) this.#gateway.report(error, this.#name);
@@ -90,6 +101,16 @@ export class Room {
   /** Throws unless the cluster could store this update. Once applied, it could not be taken back. */
   check(update: Uint8Array): void {
     this.#remote.check(update);
+  }
+
+  /**
+   * Returns whether a client with this state vector would bring a removed document back. It must have edits of all its
+   * authors, because a new document may start with the same initial content.
+   */
+  isRemovedCopy(stateVector: Uint8Array): boolean {
+    const gone = this.#removedClients.filter((client) => !this.#awareness.doc.store.clients.has(client));
+    const clocks = Y.decodeStateVector(stateVector);
+    return gone.length > 0 && gone.every((client) => clocks.has(client));
   }
 
   /** Returns the number of a save that will cover all that the document holds now, including relayed edits. */
@@ -125,6 +146,11 @@ export class Room {
   }
 
   async #release(): Promise<void> {
+    if (this.#end === REMOVED) {
+      await this.#gateway.relay
+        .put(this.#removalKey, Y.encodeStateVector(this.#awareness.doc), { blind: true, ttlMs: REMOVAL_MS })
+        .catch((error: unknown) => this.#gateway.report(error, this.#name));
+    }
     try {
       await this.#remote.close({ timeoutMs: FLUSH_MS });
     } catch (error) {
@@ -173,16 +199,8 @@ export class Room {
     }
   }
 
-  /** Clients must not go on editing a document that is not saved. They reconnect, and their edits are checked anew. */
+  /** Clients must not go on editing a document that is not saved. All hold the refused edits, so none should return. */
   #endIfRefused(error: unknown): void {
-    if (!(error instanceof Uncertain)) void this.close(UNAVAILABLE);
+    if (!(error instanceof Uncertain)) void this.close(isRefusal(error) ? REFUSED : UNAVAILABLE);
   }
-}
-
-/** Names and updates are checked before they are sent, so a node that finds one invalid hints at the wrong keyspace. */
-function withPolicyHint(error: Error, keyspace: string): Error {
-  const message = `${error.message}; does the keyspace ${keyspace} have the policy yjs?`;
-  if (error instanceof InvalidArgument) return new InvalidArgument(message, { problem: error.problem });
-  if (error instanceof InvalidValue) return new InvalidValue(message, { problem: error.problem });
-  return error;
 }

@@ -6,7 +6,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as presence from "y-protocols/awareness";
 import { messageYjsSyncStep1, messageYjsSyncStep2, messageYjsUpdate } from "y-protocols/sync";
 import * as Y from "yjs";
-import { type Disconnect, refusal } from "./disconnects.js";
+import { type Disconnect, refusal, REMOVED } from "./disconnects.js";
 import { checkSize } from "./input.js";
 import type { AwarenessChanges } from "./room-relay.js";
 import type { Room, Rooms } from "./room.js";
@@ -104,6 +104,7 @@ export class ServedDocument {
   }
 
   #sendDocument(socket: GatewaySocket, client: Client): void {
+    if (client.stateVector && this.#room.isRemovedCopy(client.stateVector)) return this.disconnect(socket, REMOVED);
     send(socket, syncMessage(messageYjsSyncStep2, Y.encodeStateAsUpdate(this.#doc, client.stateVector)));
     client.stateVector = undefined;
     client.hasDocument = true;
@@ -132,12 +133,14 @@ export class ServedDocument {
     }
     // Earlier edits need no queue: the client's answer to the greeting has them.
     if (!this.#isLoaded) return;
-    if (!client.readOnly) {
-      this.#room.check(payload);
-      Y.applyUpdate(this.#doc, payload, socket);
-    }
     // The client's step 1 is lost if the application awaited something before it called `connect`.
-    if (step === messageYjsSyncStep2 && !client.hasDocument) this.#sendDocument(socket, client);
+    if (step === messageYjsSyncStep2 && !client.hasDocument) {
+      if (this.#room.isRemovedCopy(Y.encodeStateVectorFromUpdate(payload))) return this.disconnect(socket, REMOVED);
+      this.#sendDocument(socket, client);
+    }
+    if (client.readOnly) return;
+    this.#room.check(payload);
+    Y.applyUpdate(this.#doc, payload, socket);
   }
 
   #presenceMessage(ids = [...this.#awareness.getStates().keys()]): Uint8Array {

@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
 import { HocuspocusProvider } from "@hocuspocus/provider";
 import { Server, type ServerConfiguration } from "@hocuspocus/server";
+import * as Y from "yjs";
 import { MerganserExtension } from "../src/hocuspocus.js";
+import { Closed } from "../src/index.js";
 import { RoomNode, until } from "./room-node.js";
 
 async function gateway(t: TestContext, node: RoomNode, hooks: Partial<ServerConfiguration> = {}) {
@@ -12,11 +14,12 @@ async function gateway(t: TestContext, node: RoomNode, hooks: Partial<ServerConf
   const server = new Server({ ...hooks, extensions, address: "127.0.0.1", port: 0, quiet: true, stopOnSignals: false });
   await server.listen();
   t.after(() => server.destroy());
-  const open = () => {
+  const open = (document = new Y.Doc()) => {
     const reasons: string[] = [];
     const provider = new HocuspocusProvider({
       url: server.webSocketURL,
       name: "note",
+      document,
       onClose: ({ event }) => reasons.push(event.reason),
       onAuthenticationFailed: ({ reason }) => reasons.push(reason),
     });
@@ -51,6 +54,46 @@ describe("Hocuspocus", { skip, concurrency: true }, () => {
     node.cutOff.clear();
     await until(() => !provider.hasUnsyncedChanges);
     assert.equal(node.text, "bc");
+  });
+
+  for (const when of ["offline", "during the handshake"]) {
+    test(`deletions ${when} earn no surplus acknowledgement`, async (t) => {
+      const node = new RoomNode();
+      const { provider, text, reasons } = (await gateway(t, node)).open();
+      text.insert(0, "abc");
+      const erase = () => text.length === 3 && text.delete(0, 1);
+      if (when === "offline") erase();
+      else provider.on("authenticated", erase);
+      let surplus = 0;
+      const decrement = provider.decrementUnsyncedChanges.bind(provider);
+      provider.decrementUnsyncedChanges = () => {
+        if (!provider.hasUnsyncedChanges) surplus++;
+        decrement();
+      };
+      await until(() => reasons.includes("resync") && provider.synced && !provider.hasUnsyncedChanges);
+      assert.deepEqual([node.text, surplus], ["bc", 0]);
+    });
+  }
+
+  test("a removed document stays so, and its name can be used again", async (t) => {
+    const node = new RoomNode();
+    const { server, open } = await gateway(t, node);
+    const direct = await server.hocuspocus.openDirectConnection("note");
+    const old = open();
+    old.text.insert(0, "old");
+    await until(() => old.provider.synced && !old.provider.hasUnsyncedChanges);
+    node.store(undefined);
+    await until(() => old.reasons.includes("removed") && node.removal);
+    await assert.rejects(
+      direct.transact(() => {}),
+      Closed,
+    );
+
+    const returning = (await gateway(t, node)).open(old.provider.document);
+    await until(() => returning.reasons.includes("removed"));
+    open().text.insert(0, "new");
+    await until(() => node.text !== "");
+    assert.equal(node.text, "new");
   });
 
   test("an acknowledgement covers relayed edits", async (t) => {

@@ -25,11 +25,14 @@ export async function until(condition: () => unknown): Promise<void> {
 export class RoomNode {
   state: Buffer | undefined;
   readonly relay = new Map<string, Buffer>();
+  /** The entry of the relay that records a removal. */
+  removal: Buffer | undefined;
   relayPolicy = "lww";
   readFailure: object | undefined;
   failedReads = 0;
   /** The gateways, by their order of connecting, whose saves fail. */
   readonly cutOff = new Set<number>();
+  saveFailure = DOWN;
   failedSaves = 0;
   readonly errors: Error[] = [];
   readonly #events = new EventEmitter().setMaxListeners(0);
@@ -57,10 +60,12 @@ export class RoomNode {
       apply: ({ op }) => {
         if (!this.cutOff.has(gateway)) return this.store(plugin.apply(this.state, op));
         this.failedSaves++;
-        return DOWN;
+        return this.saveFailure;
       },
+      get: () => holding(this.removal),
       put: ({ sortKey, value }) => {
-        this.relay.set(String(sortKey), value);
+        if (sortKey.length === 0) this.removal = value;
+        else this.relay.set(String(sortKey), value);
         return this.#changed("relay");
       },
       delete: ({ sortKey }) => {
@@ -85,10 +90,7 @@ export class RoomNode {
 
   async #watch({ keyspace, key, cursor, waitMs, query }: wire.WatchRequest): Promise<object> {
     if (waitMs !== 0 && String(cursor) === String(this.#versions[keyspace])) await once(this.#events, keyspace);
-    const item = (sortKey: string, value: Buffer | undefined) => {
-      const reply = value ? found([""], { siblings: [wire.Sibling.create({ value })] }) : found([]);
-      return { key, sortKey: Buffer.from(sortKey), reply };
-    };
+    const item = (sortKey: string, value?: Buffer) => ({ key, sortKey: Buffer.from(sortKey), reply: holding(value) });
     const isRelay = keyspace === "relay";
     const items = isRelay
       ? [...this.relay].map(([sortKey, value]) => item(sortKey, value))
@@ -99,6 +101,10 @@ export class RoomNode {
   }
 }
 
+function holding(value: Buffer | undefined): wire.GetReply {
+  return value ? found([""], { siblings: [wire.Sibling.create({ value })] }) : found([]);
+}
+
 function missing(): wire.QueryReply {
-  return wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND });
+  return wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND, heedsAtLeast: true });
 }

@@ -8,6 +8,7 @@ import { WebSocket, WebSocketServer } from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
+import { failure } from "./node.js";
 import { DOWN, RoomNode, until } from "./room-node.js";
 
 async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConnectOptions) {
@@ -106,9 +107,22 @@ test("a document syncs only once loaded, and closes when removed", async (t) => 
   assert.equal(tab.text.toJSON(), "stored");
 
   node.store(undefined);
+  await until(() => tab.codes.includes(4404) && node.removal);
+  tab.codes.length = 0;
+  tab.provider.connect();
   await until(() => tab.codes.includes(4404));
   await rooms.close();
   assert.equal(node.state, undefined);
+});
+
+test("clients do not return with edits that the cluster has refused", async (t) => {
+  const node = new RoomNode();
+  node.cutOff.add(0);
+  node.saveFailure = failure({ invalidValue: {} });
+  const tab = (await gateway(t, node)).open();
+  tab.text.insert(0, "refused");
+  await until(() => tab.codes.includes(4422));
+  assert.equal(tab.provider.shouldConnect, false);
 });
 
 test("a client syncs although its first message was missed", async (t) => {
