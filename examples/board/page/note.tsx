@@ -15,6 +15,7 @@ const RECONNECT_MS_MAX = 3000;
 const REFUSALS = new Map([
   ["too-large", "This tab’s note is too large to save."],
   ["invalid", "This tab’s note is invalid."],
+  ["refused", "The cluster refused this tab’s note."],
   ["removed", "The note was deleted."],
 ]);
 
