@@ -49,11 +49,17 @@ export async function startFixture(t, { cluster, browser, site, library }) {
 
   /** Waits until the cluster holds exactly the words of these tabs, once each, and the tabs show the same text. */
   function converged(viewers) {
-    const ledger = viewers.flatMap((tab) => tab.typed).sort();
+    const ledger = viewers.flatMap((tab) => tab.typed);
     return eventually(async () => {
       const text = await storedText();
-      assert.deepEqual(wordsOf(text).sort(), ledger);
-      for (const tab of viewers) assert.equal(await tab.text(), text);
+      // The diff of a failed `assert.equal` takes long, and would stall the proxies in this process.
+      const stored = wordsOf(text);
+      const missing = [...new Set(ledger).difference(new Set(stored))];
+      assert.ok(missing.length === 0, `${missing.length} edits are not stored, such as ${missing[0]}`);
+      assert.ok(stored.length === ledger.length, `more than the ledger is stored: ${text}`);
+      for (const [index, tab] of viewers.entries()) {
+        assert.ok((await tab.text()) === text, `tab ${index} differs from the stored text`);
+      }
     });
   }
 

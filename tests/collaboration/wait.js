@@ -3,7 +3,7 @@
 import { setTimeout } from "node:timers/promises";
 
 export const PATIENCE_MS = 180_000;
-const POLL_MS = 100;
+const POLL_MS = 250;
 
 /** Repeats `check` until it does not throw, and returns its result. Fails with its last error. */
 export async function eventually(check) {
