@@ -19,6 +19,8 @@ const BACKGROUND: [Kind; 8] = [
 /// The limit on a ratio that must not depend on the size. It allows for noise: the small run has only about 550
 /// requests, of random kinds and sizes.
 const CONSTANT: f64 = 1.1;
+/// The limit for the number of all background messages. Repair rounds are more frequent with more partners.
+const WITH_REPAIR: f64 = 1.25;
 /// The limit on a ratio that is proportional to the members.
 const LINEAR: f64 = 10.0;
 /// The limit for the number of decrees. If the node that was down has missed some, every member sends them to it.
@@ -87,18 +89,20 @@ fn traffic_of_140_nodes() {
         println!("{kinds:?}: {messages:.2} times the messages, {bytes:.2} times the bytes");
         messages <= messages_max && bytes <= bytes_max
     };
+    let without_repair: Vec<Kind> = BACKGROUND.into_iter().filter(|kind| *kind != Kind::Repair).collect();
     let are_met = [
         check(&REQUESTS, CONSTANT, CONSTANT),
         // A client that routes by the ring causes only these.
         check(&[Kind::Read, Kind::Replicate], CONSTANT, CONSTANT),
-        check(&BACKGROUND, CONSTANT, CONSTANT),
+        check(&BACKGROUND, WITH_REPAIR, CONSTANT),
+        check(&without_repair, CONSTANT, CONSTANT),
         check(&[Kind::Decree], DECREES, DELTAS),
         // A snapshot lists all members. A run may need none, so they have no ratio of their own.
         check(&[Kind::Decree, Kind::Snapshot], DECREES, LINEAR),
         // A node compares its trees with every partner within six periods, however many there are.
         check(&[Kind::Repair], LINEAR, CONSTANT),
     ];
-    assert_eq!(are_met, [true; 6]);
+    assert_eq!(are_met, [true; 7]);
     // Collection alone has no useful ratio, because the two nodes block it for different shares of the keys.
     let members = many.traffic.round_members_max;
     assert!((1..=ROUND_MEMBERS_MAX).contains(&members), "{members}");
