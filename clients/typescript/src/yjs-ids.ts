@@ -19,8 +19,18 @@ export class IdSet implements Ids {
   }
 
   add(client: number, clock: number, len: number): void {
-    const ranges = this.clients.get(client) ?? [];
-    this.clients.set(client, ranges);
+    let ranges = this.clients.get(client);
+    if (!ranges) this.clients.set(client, (ranges = []));
+    // Most ranges arrive in order, and need no search.
+    const last = ranges.at(-1);
+    if (!last || last.clock + last.len < clock) {
+      ranges.push({ clock, len });
+      return;
+    }
+    if (last.clock + last.len === clock) {
+      ranges[ranges.length - 1] = { clock: last.clock, len: last.len + len };
+      return;
+    }
     const first = firstEndingAfter(ranges, clock - 1);
     let end = clock + len;
     let next = first;
@@ -28,8 +38,7 @@ export class IdSet implements Ids {
       clock = Math.min(clock, ranges[next].clock);
       end = Math.max(end, ranges[next].clock + ranges[next].len);
     }
-    if (first === ranges.length) ranges.push({ clock, len: end - clock });
-    else ranges.splice(first, next - first, { clock, len: end - clock });
+    ranges.splice(first, next - first, { clock, len: end - clock });
   }
 
   addAll(ids: Ids): void {
@@ -56,11 +65,23 @@ export class IdSet implements Ids {
     return this.missing(client, clock, len).length === 0;
   }
 
-  hasAll(ids: Ids): boolean {
+  /** Returns those of `ids` that are not in the set. */
+  missingOf(ids: Ids): IdSet {
+    const rest = new IdSet();
     for (const [client, ranges] of ids.clients) {
-      if (!ranges.every(({ clock, len }) => this.has(client, clock, len))) return false;
+      const own = this.clients.get(client) ?? [];
+      // Each save compares all deletions of a document. Nearly all are equal, and need no search.
+      let next = 0;
+      for (const { clock, len } of ranges) {
+        if (next < own.length && own[next].clock === clock && own[next].len === len) {
+          next++;
+          continue;
+        }
+        for (const part of this.missing(client, clock, len)) rest.add(client, part.clock, part.len);
+        next = firstEndingAfter(own, clock + len);
+      }
     }
-    return true;
+    return rest;
   }
 
   /** Returns the clients whose first clock is in the set, which are those of a state vector. */

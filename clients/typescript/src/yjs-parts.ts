@@ -86,11 +86,9 @@ function isDropped(struct: Struct): boolean {
 /** Encodes the deletions that are not in `known`. */
 export function deletionParts(deleted: Ids, known: IdSet): Part[] {
   const parts: Part[] = [];
-  for (const [client, ranges] of deleted.clients) {
-    for (const range of ranges) {
-      for (const { clock, len } of known.missing(client, range.clock, range.len)) {
-        parts.push({ client, clock, len, bytes: new BinaryWriter().uint64(clock).uint64(len).finish() });
-      }
+  for (const [client, ranges] of known.missingOf(deleted).clients) {
+    for (const { clock, len } of ranges) {
+      parts.push({ client, clock, len, bytes: new BinaryWriter().uint64(clock).uint64(len).finish() });
     }
   }
   return parts;

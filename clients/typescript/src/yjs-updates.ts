@@ -37,9 +37,12 @@ export class Stored {
 
   /** Returns whether these, taken together, have all of its edits. */
   isWithin(...others: Stored[]): boolean {
-    const structs = new IdSet(...others.map((other) => other.structs));
-    const deletions = new IdSet(...others.map((other) => other.deletions));
-    return structs.hasAll(this.structs) && deletions.hasAll(this.deletions);
+    let { structs, deletions } = this;
+    for (const other of others) {
+      structs = other.structs.missingOf(structs);
+      deletions = other.deletions.missingOf(deletions);
+    }
+    return structs.clients.size === 0 && deletions.clients.size === 0;
   }
 
   /** Returns the parts of an update that are not stored. */
@@ -62,15 +65,15 @@ export function missingEdits(doc: Y.Doc, stored: Stored): Edits {
     const waiting = decode(pendingStructs.update, Y.decodeUpdateV2).structs;
     structs = structs.concat(structParts(waiting, new IdSet(stored.structs, idsOf(doc))));
   }
-  const { ds } = Y.snapshot(doc);
-  const deleted = pendingDs ? new IdSet(ds, Y.decodeUpdateV2(pendingDs).ds) : ds;
+  const { deleted, collected } = removalsOf(doc);
+  if (pendingDs) deleted.addAll(Y.decodeUpdateV2(pendingDs).ds);
   const deletions = deletionParts(deleted, stored.deletions);
   if (structs.length === 0 && deletions.length === 0) return { structs, removals: [] };
 
   // The plugin does not know which items a deleted type contained, and would keep their history for good.
   const known = new IdSet(stored.collected);
   for (const { client, clock, len } of structs) known.add(client, clock, len);
-  return { structs, removals: [...deletions, ...structParts(collectedStructs(doc), known)] };
+  return { structs, removals: [...deletions, ...structParts(collected, known)] };
 }
 
 /** Returns the ids that a document has applied. */
@@ -87,8 +90,18 @@ function* unstoredStructs(doc: Y.Doc, stored: Stored): Generator<Struct> {
   }
 }
 
-function* collectedStructs(doc: Y.Doc): Generator<Struct> {
-  for (const structs of doc.store.clients.values()) yield* structs.filter((struct) => struct instanceof Y.GC);
+/** Returns a document's deleted ids, and the contents of its deleted shared types, in one pass over its structs. */
+function removalsOf(doc: Y.Doc): { deleted: IdSet; collected: Struct[] } {
+  const deleted = new IdSet();
+  const collected: Struct[] = [];
+  for (const [client, structs] of doc.store.clients) {
+    for (const struct of structs) {
+      if (!struct.deleted) continue;
+      deleted.add(client, struct.id.clock, struct.length);
+      if (struct instanceof Y.GC) collected.push(struct);
+    }
+  }
+  return { deleted, collected };
 }
 
 /**
