@@ -11,7 +11,10 @@ import type { Keyspace } from "./keyspace.js";
 import { isRetryable } from "./retry.js";
 
 const TTL_MS = 30_000;
-const RENEW_MS = 10_000;
+/** The entry of a gateway that is alone holds no cursors that could linger, so it needs fewer renewals. */
+const ALONE_TTL_MS = 60_000;
+/** How long before its expiry an entry is renewed. */
+const RENEW_MARGIN_MS = 20_000;
 /** The least time from one write to the next. */
 const PACE_MS = 50;
 const RETRY_MS = 1000;
@@ -76,10 +79,11 @@ export class Relay {
       const paced = wait(PACE_MS, signal);
       try {
         const state = this.hasPeers ? this.#handlers.state() : EMPTY;
-        await this.#keyspace.put(key, state, { blind: true, ttlMs: TTL_MS, signal });
+        const ttlMs = this.hasPeers ? TTL_MS : ALONE_TTL_MS;
+        await this.#keyspace.put(key, state, { blind: true, ttlMs, signal });
         isReported = false;
         await paced;
-        await wait(RENEW_MS, signal, changed);
+        await wait(ttlMs - RENEW_MARGIN_MS, signal, changed);
       } catch (error) {
         isReported = await this.#pause(error, isReported);
       }
