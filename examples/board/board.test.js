@@ -96,7 +96,8 @@ test("two tabs merge their edits", { timeout: 5 * TIMEOUT_MS }, async () => {
   let losesReplies = true;
   await ben.page.route("**/cards", async (route) => {
     if (!losesReplies) return route.continue();
-    await route.fetch();
+    // The server may close an idle connection just as it is reused.
+    await route.fetch({ maxRetries: 3 });
     await route.abort();
   });
   await ben.offline.uncheck();

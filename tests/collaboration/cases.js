@@ -43,12 +43,17 @@ export async function killsInTurn({ cluster, gateways, join, converged, report }
 export async function lostQuorum({ cluster, library, gateways, join, storedText, converged, report }) {
   const tabs = [];
   for (const gateway of [gateways[0], ...gateways]) tabs.push(await join(gateway, { usesIndexedDb: true }));
-  // y-websocket has no acknowledgements. Its edits must survive once a get has returned them.
   const acknowledged = async () => (await Promise.all(tabs.map((tab) => tab.acknowledged()))).flat();
   await typeSlowly(tabs, 3);
   let promised = tabs.flatMap((tab) => tab.typed);
-  if (library.acknowledges) await eventually(async () => assert.deepEqual(await acknowledged(), promised));
-  else await converged(tabs);
+  if (library.acknowledges) {
+    await eventually(async () => assert.deepEqual(await acknowledged(), promised));
+  } else {
+    await converged(tabs);
+    // A get may return a save that only one node has yet. A gateway begins the next one after a quorum has it.
+    await typeSlowly(tabs, 1);
+    await converged(tabs);
+  }
 
   await typeDuring(tabs, cluster.kill("b", "c"));
   await typeSlowly(tabs, 3);

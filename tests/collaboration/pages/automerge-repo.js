@@ -18,6 +18,7 @@ export class Editor {
   #repo;
   #handle;
   #presence;
+  #cursorRepeat;
   #announcedHeads = new Set();
 
   constructor({ url, name, usesIndexedDb }) {
@@ -83,7 +84,11 @@ export class Editor {
   }
 
   setCursor(cursor) {
-    this.#presence.broadcast("cursor", cursor);
+    const send = () => this.#presence.broadcast("cursor", cursor);
+    send();
+    // An ephemeral message is lost if the relay stalls, as on a slow machine, and heartbeats carry no state.
+    clearInterval(this.#cursorRepeat);
+    this.#cursorRepeat = setInterval(send, PRESENCE.heartbeatMs);
   }
 
   cursors() {
@@ -95,6 +100,7 @@ export class Editor {
   }
 
   async close() {
+    clearInterval(this.#cursorRepeat);
     this.#presence.stop();
     await this.#repo.shutdown();
   }
