@@ -118,7 +118,7 @@ fn merged(
             .into());
     }
     let versions = Versions { base: ancestor.as_ref().map(Document::root), earlier, later };
-    let Some(out) = merge::document(versions, &rules.root(), is_lost, bytes, report)? else {
+    let Some(out) = merge::document(versions, &rules, is_lost, bytes, report)? else {
         return Ok(None);
     };
     if out.len() > VALUE_BYTES_MAX {

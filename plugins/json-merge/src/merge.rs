@@ -11,10 +11,10 @@ use merganser_plugin_sdk::Report;
 use crate::document::{Kind, Value, same_bytes};
 use crate::items::{Identity, align};
 use crate::parse::{DEPTH_MAX, parse};
-use crate::rows::{Aligned, Mark, Order, Row, Versions, same_text};
-use crate::rules::{Arrays, Edits, Removals, Scope};
+use crate::rows::{Aligned, EARLIER, LATER, Mark, Order, Row, Versions, same_text};
+use crate::rules::{Arrays, Edits, Removals, Rules, Scope};
 use crate::sequence::{self, TooMuchWork, Work};
-use crate::transfers::Transfers;
+use crate::transfers::{Changes, Transfers};
 
 /// The host keeps no more paths of a list, and no more bytes of a path.
 const PATHS_MAX: usize = 64;
@@ -47,11 +47,12 @@ enum Plan<'a> {
 /// Returns the merged document, or why it is left to the client. `bytes` is the size of all versions.
 pub(crate) fn document(
     versions: Versions<'_>,
-    scope: &Scope<'_>,
+    rules: &Rules,
     is_lost: bool,
     bytes: usize,
     report: &mut Report,
 ) -> Result<Option<Vec<u8>>, String> {
+    let scope = &rules.root();
     let (work, transfers) = (Work::for_input(bytes), Transfers::default());
     let mut merger = Merger {
         out: Vec::new(),
@@ -60,19 +61,20 @@ pub(crate) fn document(
         is_lost,
         path: Vec::new(),
         transfers,
+        changes: Changes::default(),
         objects_overlap: false,
     };
     // A move to another array merges correctly as a removal and an insertion, unless one of those overlaps with a
-    // change of the other side. So most merges need not look for such moves.
+    // change of the other side, or both sides insert one id. So most merges need not look for such moves.
     let merged = merger.run(versions, scope);
     let Versions { base: Some(base), earlier: Some(earlier), later: Some(later) } = versions else {
         return merged;
     };
-    if !merger.objects_overlap {
+    if !merger.objects_overlap && !merger.changes.add_same_id(&rules.id_fields()) {
         return merged;
     }
     merger.work = Work::for_input(bytes);
-    merger.transfers = Transfers::find([base, earlier, later], scope, &mut merger.work)
+    merger.transfers = Transfers::find([base, earlier, later], scope, &merger.changes, &mut merger.work)
         .map_err(|TooMuchWork| TOO_MANY_MOVES)?;
     if merger.transfers.is_empty() {
         return merged;
@@ -99,6 +101,7 @@ struct Merger<'a> {
     /// The path of the value that is being merged.
     path: Vec<Segment<'a>>,
     transfers: Transfers<'a>,
+    changes: Changes<'a>,
     /// Both sides acted on an object as a whole, or on something that contains one.
     objects_overlap: bool,
 }
@@ -108,6 +111,7 @@ impl<'a> Merger<'a> {
         let length = |side: Option<Value<'_>>| side.map_or(0, |side| side.text().len());
         self.out = Vec::with_capacity(length(versions.earlier).max(length(versions.later)) * 9 / 8);
         self.path.clear();
+        self.changes = Changes::default();
         *self.report = Report::empty();
         let is_present = self.write(&versions.into(), scope)?;
         Ok(is_present.then(|| std::mem::take(&mut self.out)))
@@ -128,8 +132,10 @@ impl<'a> Merger<'a> {
             let is_plain = !self.is_lost && row.mark == Mark::None && !self.transfers.affect(row.versions);
             // For most items, the bytes alone show that at most one side changed them.
             let is_present = if is_plain && same_text(earlier, base) {
+                self.changes.record(LATER, base, later);
                 self.write_whole(later)
             } else if is_plain && same_text(later, base) {
+                self.changes.record(EARLIER, base, earlier);
                 self.write_whole(earlier)
             } else {
                 let name = later.or(earlier).or(base).filter(|_| is_object).map(Value::name);
@@ -161,6 +167,11 @@ impl<'a> Merger<'a> {
             let Versions { base, earlier, later } = row.versions;
             self.objects_overlap = [base, earlier, later].into_iter().flatten().any(has_object);
         }
+        match row.versions {
+            Versions { base, earlier, later: None } => self.changes.record(EARLIER, base, earlier),
+            Versions { base, earlier: None, later } => self.changes.record(LATER, base, later),
+            _ => {}
+        }
         let alone = |value| Versions { later: Some(value), ..Versions::default() };
         let (container, rows) = match plan? {
             Plan::Items(container, rows) => (container, rows),
@@ -185,7 +196,7 @@ impl<'a> Merger<'a> {
             Mark::MoveDiscarded => {
                 self.discard(value, scope, "the moves of both sides exclude each other")?
             }
-            Mark::MovesCoincided => self.note(Overlap::Coincided, value),
+            Mark::MovesCoincided | Mark::Namesake => self.note(Overlap::Coincided, value),
             Mark::MovedAndRemoved => {
                 // A new order alone brings nothing back. It may come from sorting, from moves of the element's
                 // neighbors, or from a join that ordered concurrent insertions differently.

@@ -128,6 +128,58 @@ fn a_moved_and_edited_card_is_not_duplicated() {
 }
 
 #[test]
+fn a_card_that_both_added_appears_once() {
+    let apart = "{'x':[],'y':[]} | {'x':[A('t':5)],'y':[]} | {'x':[],'y':[A('t':5)]}";
+    check("", &format!("{apart} | {{'x':[],'y':[A('t':5)]}} | !/y/0 =/y/0"));
+    check(
+        "'':'unresolved'",
+        &format!("{apart} | conflict at '/y/0': the moves of both sides exclude each other"),
+    );
+    check(
+        "",
+        "{} | {'x':[A('t':5,'n':2)]} | {'y':[A('t':6)]} | {'x':[],'y':[A('t':6,'n':2)]} | !/y/0 !/y/0/t =/y/0/id
+         [X('k':[B]),Y('k':[])] | [X('k':[B,A('t':5)]),Y('k':[])] | [X('k':[C,B]),Y('k':[A('t':5)])] | [X('k':[C,B]),Y('k':[A('t':5)])]
+         {} | {'x':[A('k':[B('t':5)])]} | {'y':[A('k':[B('t':5)])]} | {'x':[],'y':[A('k':[B('t':5)])]}
+         {} | {'x':[{'id':3,'t':5,'ok':false}]} | {'y':[{'id':3,'t':5,'ok':true}]} | {'x':[],'y':[{'id':3,'t':5,'ok':true}]}
+         [{'id':1,'k':[]},{'id':2,'k':[]}] | [{'id':1,'k':[{'id':1,'t':5}]},{'id':2,'k':[]}] | [{'id':1,'k':[]},{'id':2,'k':[{'id':1,'t':5}]}] | [{'id':1,'k':[]},{'id':2,'k':[{'id':1,'t':5}]}]
+         [B] | [A('t':5),B] | [B,A('t':5)] | [B,A('t':5)] | =/1",
+    );
+    check(
+        "'/*':'by-key:sku'",
+        "{} | {'x':[{'sku':1,'t':5}]} | {'y':[{'sku':1,'t':5}]} | {'x':[],'y':[{'sku':1,'t':5}]}",
+    );
+    check(
+        "'':'removal-wins'",
+        "{'x':[],'y':[]} | {'x':[A('t':5)]} | {'x':[],'y':[A('t':5)]} | {'x':[A('t':5)]}",
+    );
+}
+
+#[test]
+fn one_user_can_be_assigned_to_two_cards() {
+    let rows = [
+        // It is a bare reference.
+        "[A,B] | [A('k':[U]),B] | [A,B('k':[U])] | [A('k':[U]),B('k':[U])] | =/1/k/0",
+        // It is listed elsewhere.
+        "{'all':[U('t':5)]} | {'all':[U('t':5)],'x':[U('t':5)]} | {'all':[U('t':5)],'y':[U('t':5)]} | {'all':[U('t':5)],'x':[U('t':5)],'y':[U('t':5)]} |",
+        // Another user has two cards.
+        "[A,B,C('k':[V]),D('k':[V])] | [A('k':[U('t':5)]),B,C('k':[V]),D('k':[V])] | [A,B('k':[U('t':5)]),C('k':[V]),D('k':[V])] | [A('k':[U('t':5)]),B('k':[U('t':5)]),C('k':[V]),D('k':[V])] | =/1/k/0",
+        // Both cards are new.
+        "[] | [A('k':[U('t':5)])] | [B('k':[U('t':5)])] | [A('k':[U('t':5)]),B('k':[U('t':5)])] | =/1/k/0",
+    ];
+    check("", &rows.join("\n"));
+}
+
+#[test]
+fn two_objects_with_the_next_number_stay() {
+    check(
+        "",
+        "{} | {'x':[{'id':3,'t':'a','s':'new'}]} | {'y':[{'id':3,'t':'b','s':'new'}]} | {'x':[{'id':3,'t':'a','s':'new'}],'y':[{'id':3,'t':'b','s':'new'}]} | =/y/0
+         {} | {'x':[{'id':'c3','t':'a'}]} | {'y':[{'id':'c3','t':'b'}]} | {'x':[{'id':'c3','t':'a'}],'y':[{'id':'c3','t':'b'}]} | =/y/0
+         {} | {'x':[{'id':3,'name':'a'}]} | {'y':[{'id':3,'t':'b'}]} | {'x':[{'id':3,'name':'a'}],'y':[{'id':3,'t':'b'}]} |",
+    );
+}
+
+#[test]
 fn plain_values_and_sets_are_not_followed() {
     check("", "{'x':['a']} | {'y':['a']} | {'z':['a']} | {'y':['a'],'z':['a']} | =/x");
     for rule in ["'/*':'set'", "'/*':'value'"] {

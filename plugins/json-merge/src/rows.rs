@@ -42,6 +42,8 @@ pub(crate) enum Mark {
     /// It is not where one of the sides moved it.
     MoveDiscarded,
     MovesCoincided,
+    /// It is new, and the other side added its id to another array. Both objects stay.
+    Namesake,
 }
 
 /// The items of an object or an array, matched across its versions.

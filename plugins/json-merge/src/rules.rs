@@ -106,6 +106,19 @@ impl Rules {
         Ok(())
     }
 
+    /// Returns the names of the members that hold an id at some path.
+    pub(crate) fn id_fields(&self) -> Vec<&str> {
+        let mut fields = vec!["id"];
+        for rule in &self.rules {
+            if let Some(Arrays::ByKey(field)) = &rule.arrays
+                && !fields.contains(&field.as_str())
+            {
+                fields.push(field);
+            }
+        }
+        fields
+    }
+
     /// Returns the rules for the whole document.
     pub(crate) fn root(&self) -> Scope<'_> {
         Scope::new(Edits::Latest, Removals::Lose, 0, self.rules.iter())

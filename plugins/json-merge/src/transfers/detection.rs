@@ -1,25 +1,23 @@
-//! Finds the objects that a side has in another array than the base.
+//! Finds the objects that a side has in another array than the base, or than the other side if they are new.
 //!
 //! Paths cannot show that, because they change when a column is moved or another is inserted. So the base and the
 //! side are compared from the root down, and an object has moved if that does not pair its two versions.
 
-use super::Transfer;
 use super::index::Index;
 use super::resemblance::{self, Resemblance};
+use super::{Changes, Transfer};
 use crate::document::{Kind, Value};
 use crate::items::{self, Identity};
 use crate::rows::{EARLIER, LATER, Versions, same_text};
-use crate::rules::Scope;
 use crate::sequence::{self, TooMuchWork, Work};
 
 pub(super) fn transfers<'a>(
+    index: &Index<'a>,
     roots: [Value<'a>; 3],
-    scope: &Scope<'_>,
     work: &mut Work,
 ) -> Result<Vec<Transfer<'a>>, TooMuchWork> {
-    let index = Index::of(roots, scope);
     let [base, earlier, later] = roots;
-    let moves = [moves(&index, EARLIER, [base, earlier], work)?, moves(&index, LATER, [base, later], work)?];
+    let moves = [moves(index, EARLIER, [base, earlier], work)?, moves(index, LATER, [base, later], work)?];
     let mut transfers = Vec::new();
     for (at, object) in index.objects.iter().enumerate() {
         let found = [moves[EARLIER][at], moves[LATER][at]];
@@ -28,7 +26,7 @@ pub(super) fn transfers<'a>(
             let entry =
                 |side: usize| object.sides[side].filter(|_| found[side] != Some(Resemblance::Different));
             transfers.push(Transfer {
-                base: object.base.value,
+                base: Some(object.base.value),
                 sides: [EARLIER, LATER].map(|side| Some(entry(side)?.value)),
                 is_moved,
                 is_guessed: found.contains(&Some(Resemblance::Guessed)),
@@ -41,6 +39,40 @@ pub(super) fn transfers<'a>(
         }
     }
     Ok(transfers)
+}
+
+/// Returns the objects that both sides added, and the sorted serial numbers of those that may instead be two.
+pub(super) fn additions<'a>(
+    index: &Index<'a>,
+    changes: &Changes<'a>,
+    work: &mut Work,
+) -> Result<(Vec<Transfer<'a>>, Vec<u32>), TooMuchWork> {
+    let (mut transfers, mut namesakes) = (Vec::new(), Vec::new());
+    let is_unpaired = changes.coverage();
+    for [earlier, later] in &index.added {
+        if !is_unpaired(earlier.value) && !is_unpaired(later.value) {
+            continue;
+        }
+        work.read(earlier.value)?;
+        work.read(later.value)?;
+        match resemblance::judge_added(earlier, later, index) {
+            Resemblance::Same => transfers.push(Transfer {
+                base: None,
+                sides: [Some(earlier.value), Some(later.value)],
+                is_moved: [true; 2],
+                is_guessed: false,
+                removals: later.removals,
+                target: LATER,
+                parents: [None; 2],
+                is_undone: false,
+                is_reached: false,
+            }),
+            Resemblance::Guessed => namesakes.push(later.value.serial()),
+            Resemblance::Different => {}
+        }
+    }
+    namesakes.sort_unstable();
+    Ok((transfers, namesakes))
 }
 
 /// Returns for each object whose id the side has in another array, whether that is the same object.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use gix_imara_diff::Interner;
 
-use super::resemblance::have_same_shape;
+use super::resemblance::{have_same_shape, may_be_reference};
 use crate::document::{Kind, Value};
 use crate::rules::{Arrays, Removals, Scope};
 
@@ -15,6 +15,8 @@ pub(super) struct Entry<'a> {
     pub(super) id: Value<'a>,
     pub(super) array: Value<'a>,
     pub(super) removals: Removals,
+    /// The closest object with an id around it is one whose id the base lacks.
+    pub(super) has_new_owner: bool,
     /// 0 for the base, and then the sides.
     version: usize,
     depth: usize,
@@ -31,15 +33,21 @@ pub(super) struct Object<'a> {
 #[derive(Default)]
 pub(super) struct Index<'a> {
     pub(super) objects: Vec<Object<'a>>,
+    /// The sides' only entries for an id that the base lacks.
+    pub(super) added: Vec<[Entry<'a>; 2]>,
+    /// For the token of an array's name, whether such an array has an id that also occurs elsewhere.
+    shares_ids: Vec<bool>,
     /// The sorted serial numbers of the arrays in which at least half of the elements have a reused id.
     with_local_ids: Vec<u32>,
 }
 
 impl<'a> Index<'a> {
     pub(super) fn of(roots: [Value<'a>; 3], scope: &Scope<'_>) -> Index<'a> {
-        let mut collector = Collector { entries: Vec::new(), tokens: Interner::new(0), version: 0 };
+        let mut collector =
+            Collector { entries: Vec::new(), tokens: Interner::new(0), version: 0, base_tokens: u32::MAX };
         for root in roots {
-            collector.visit(root, scope);
+            collector.visit(root, scope, false);
+            collector.base_tokens = collector.base_tokens.min(collector.tokens.num_tokens());
             collector.version += 1;
         }
         let mut entries: Vec<_> = collector.entries.iter().collect();
@@ -50,6 +58,10 @@ impl<'a> Index<'a> {
                 index.add_by_array_name(group);
                 reused.extend(with_reused_id(group));
             }
+        }
+        if !index.added.is_empty() {
+            index.shares_ids = vec![false; collector.tokens.num_tokens() as usize];
+            index.find_shared_ids(&entries);
         }
         reused.sort_unstable_by_key(|it| (it.array.serial(), it.value.serial()));
         reused.dedup_by_key(|it| it.value.serial());
@@ -67,6 +79,25 @@ impl<'a> Index<'a> {
         self.with_local_ids.binary_search(&array.serial()).is_ok()
     }
 
+    /// Returns whether arrays with the name of this entry's array seem to allow an id at several places.
+    pub(super) fn shares_ids(&self, entry: &Entry<'_>) -> bool {
+        self.shares_ids[entry.array_name_token as usize]
+    }
+
+    /// Takes all entries, sorted by id.
+    fn find_shared_ids(&mut self, entries: &[&Entry<'a>]) {
+        let mut previous = [None; 3];
+        for &entry in entries {
+            if let Some(other) = previous[entry.version].replace(entry)
+                && entry.id_token == other.id_token
+                && (entry.array_name_token == other.array_name_token || may_be_reference(entry, other))
+            {
+                self.shares_ids[entry.array_name_token as usize] = true;
+                self.shares_ids[other.array_name_token as usize] = true;
+            }
+        }
+    }
+
     /// Takes the entries as one object, unless a version has two of them.
     fn add_if_unique(&mut self, entries: &[&Entry<'a>]) -> bool {
         let mut versions = [None; 3];
@@ -77,6 +108,8 @@ impl<'a> Index<'a> {
         }
         if let [Some(base), sides @ ..] = versions {
             self.objects.push(Object { base, sides });
+        } else if let [None, Some(earlier), Some(later)] = versions {
+            self.added.push([earlier, later]);
         }
         true
     }
@@ -118,27 +151,37 @@ struct Collector<'a> {
     entries: Vec<Entry<'a>>,
     tokens: Interner<Cow<'a, [u8]>>,
     version: usize,
+    /// The tokens below this number occur in the base.
+    base_tokens: u32,
 }
 
 impl<'a> Collector<'a> {
-    fn visit(&mut self, container: Value<'a>, scope: &Scope<'_>) {
+    fn visit(&mut self, container: Value<'a>, scope: &Scope<'_>, has_new_owner: bool) {
+        let mut next = self.entries.len();
         let is_array = container.kind() == Kind::Array;
         if is_array {
             match scope.arrays {
                 // These rules never look inside an element.
                 Arrays::Value | Arrays::Set => return,
-                Arrays::ByKey(field) => self.add_elements(container, field, scope),
-                Arrays::Inferred | Arrays::Sequence => self.add_elements(container, "id", scope),
+                Arrays::ByKey(field) => self.add_elements(container, field, scope, has_new_owner),
+                Arrays::Inferred | Arrays::Sequence => {
+                    self.add_elements(container, "id", scope, has_new_owner)
+                }
             }
         }
         for child in container.children().filter(|child| child.is_container()) {
-            self.visit(child, &scope.below((!is_array).then(|| child.name()).as_deref()));
+            let mut is_new = has_new_owner;
+            if let Some(entry) = self.entries.get(next).filter(|it| it.value.serial() == child.serial()) {
+                is_new = entry.id_token >= self.base_tokens;
+                next += 1;
+            }
+            self.visit(child, &scope.below((!is_array).then(|| child.name()).as_deref()), is_new);
         }
     }
 
     /// Not inlined, so that the recursion above takes little stack.
     #[inline(never)]
-    fn add_elements(&mut self, array: Value<'a>, field: &str, scope: &Scope<'_>) {
+    fn add_elements(&mut self, array: Value<'a>, field: &str, scope: &Scope<'_>, has_new_owner: bool) {
         let (version, depth, removals) = (self.version, scope.depth, scope.below(None).removals);
         let array_name_token = self.tokens.intern(array.name()).0;
         for value in array.children() {
@@ -151,6 +194,7 @@ impl<'a> Collector<'a> {
                     id,
                     array,
                     removals,
+                    has_new_owner,
                     version,
                     depth,
                     id_token,

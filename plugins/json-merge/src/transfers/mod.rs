@@ -3,7 +3,10 @@
 //! Of an object's places in the two sides, one is its *target*. The merge writes the object there, from all three
 //! of its versions, and skips it elsewhere, so it cannot appear twice. If the merge never reaches a target, because
 //! that was removed or lies inside the object itself, the transfer is undone and the merge runs again.
+//!
+//! An object that both sides added to different arrays is a transfer without a base.
 
+mod changes;
 mod detection;
 mod index;
 mod resemblance;
@@ -14,9 +17,10 @@ use crate::document::Value;
 use crate::rows::{EARLIER, LATER, Mark, Row, Versions, same_text};
 use crate::rules::{Removals, Scope};
 use crate::sequence::{TooMuchWork, Work};
+pub(crate) use changes::Changes;
 
 struct Transfer<'a> {
-    base: Value<'a>,
+    base: Option<Value<'a>>,
     sides: [Option<Value<'a>>; 2],
     is_moved: [bool; 2],
     /// A side's version may be another object with the same id.
@@ -37,6 +41,8 @@ pub(crate) struct Transfers<'a> {
     all: Vec<Transfer<'a>>,
     /// The sorted serial numbers of all their versions, each with its index in `all`.
     versions: Vec<(u32, usize)>,
+    /// The sorted serial numbers of the later side's new objects that are only reported, as `Mark::Namesake`.
+    namesakes: Vec<u32>,
 }
 
 impl<'a> Transfers<'a> {
@@ -44,12 +50,16 @@ impl<'a> Transfers<'a> {
     pub(crate) fn find(
         roots: [Value<'a>; 3],
         scope: &Scope<'_>,
+        changes: &Changes<'a>,
         work: &mut Work,
     ) -> Result<Self, TooMuchWork> {
-        let mut all = detection::transfers(roots, scope, work)?;
+        let index = index::Index::of(roots, scope);
+        let mut all = detection::transfers(&index, roots, work)?;
+        let (added, namesakes) = detection::additions(&index, changes, work)?;
+        all.extend(added);
         let mut versions = Vec::new();
         for (index, transfer) in all.iter().enumerate() {
-            for value in transfer.sides.into_iter().flatten().chain([transfer.base]) {
+            for value in transfer.sides.into_iter().flatten().chain(transfer.base) {
                 versions.push((value.serial(), index));
             }
         }
@@ -63,11 +73,11 @@ impl<'a> Transfers<'a> {
                 around.push((value.inner_serials(), index));
             }
         }
-        Ok(Transfers { all, versions })
+        Ok(Transfers { all, versions, namesakes })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.all.is_empty() && self.namesakes.is_empty()
     }
 
     fn index_of(&self, value: Value<'_>) -> Option<usize> {
@@ -83,10 +93,19 @@ impl<'a> Transfers<'a> {
         targets.map(|&(_, index)| &self.all[index])
     }
 
-    /// Returns whether a side's version contains a transferred object, so that it cannot be copied as it is.
+    /// Returns whether a side's version contains a transfer or a namesake, so that it cannot be copied as it is.
     #[inline]
     pub(crate) fn affect(&self, Versions { earlier, later, .. }: Versions<'_>) -> bool {
-        !(self.is_empty() || (self.inside(earlier).is_empty() && self.inside(later).is_empty()))
+        if self.is_empty() {
+            return false;
+        }
+        !self.inside(earlier).is_empty() || !self.inside(later).is_empty() || self.has_namesake_in(later)
+    }
+
+    fn has_namesake_in(&self, value: Option<Value<'_>>) -> bool {
+        let Some(inner) = value.map(Value::inner_serials) else { return false };
+        let at = self.namesakes.partition_point(|&serial| serial < inner.start);
+        self.namesakes.get(at).is_some_and(|serial| inner.contains(serial))
     }
 
     pub(crate) fn has_target_in(&self, value: Option<Value<'_>>) -> bool {
@@ -116,7 +135,12 @@ impl<'a> Transfers<'a> {
             return rows;
         }
         let mut applied = Vec::with_capacity(rows.len());
-        for row in rows {
+        for mut row in rows {
+            if let Versions { earlier: None, later: Some(later), base: None } = row.versions
+                && self.namesakes.binary_search(&later.serial()).is_ok()
+            {
+                row.mark = Mark::Namesake;
+            }
             let mut sides = [row.versions.earlier, row.versions.later];
             let indexes = sides.map(|value| self.index_of(value?));
             let base = row.versions.base.filter(|&base| self.index_of(base).is_none());
@@ -190,7 +214,7 @@ impl<'a> Transfer<'a> {
 
     /// `is_agreed` says that both sides have it at one place. `guessed` stands in for a side that lacks it.
     fn row(&self, is_agreed: bool, guessed: Option<Value<'a>>) -> Row<'a> {
-        let (base, [earlier, later]) = (Some(self.base), self.sides.map(|side| side.or(guessed)));
+        let (base, [earlier, later]) = (self.base, self.sides.map(|side| side.or(guessed)));
         let both_moved = self.is_moved == [true, true];
         let both_changed = !same_text(base, earlier) && !same_text(base, later) && !same_text(earlier, later);
         let mark = if earlier.is_none() || later.is_none() {
@@ -199,7 +223,7 @@ impl<'a> Transfer<'a> {
             Mark::MoveDiscarded
         } else if guessed.is_some() || (self.is_guessed && both_changed) {
             Mark::Guessed
-        } else if both_moved {
+        } else if both_moved && base.is_some() {
             Mark::MovesCoincided
         } else {
             Mark::None

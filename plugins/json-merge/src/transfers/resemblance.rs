@@ -1,6 +1,8 @@
 //! Judges whether an object that left one array is the one that arrived in another with the same id. It need not
 //! be: a client may have removed user 7 and added post 7.
 
+use std::borrow::Cow;
+
 use super::index::{Entry, Index};
 use crate::document::{Kind, Value};
 
@@ -15,14 +17,13 @@ pub(super) enum Resemblance {
 }
 
 pub(super) fn judge(old: &Entry<'_>, new: &Entry<'_>, index: &Index<'_>) -> Resemblance {
-    let id = old.id.string().unwrap_or(old.id.text().into());
+    let id = id_text(old);
     if id.len() >= GLOBAL_ID_BYTES || old.value.meaning() == new.value.meaning() {
         return Resemblance::Same;
     }
     if index.has_local_ids(old.array) || index.has_local_ids(new.array) {
         return Resemblance::Different;
     }
-    let is_kept = |[one, other]: &[Value<'_>; 2]| !is_default(*one) && one.meaning() == other.meaning();
     match (have_same_shape(old, new), common_members(old, new).iter().any(is_kept)) {
         (true, true) => Resemblance::Same,
         (false, false) => Resemblance::Different,
@@ -30,6 +31,49 @@ pub(super) fn judge(old: &Entry<'_>, new: &Entry<'_>, index: &Index<'_>) -> Rese
         _ if id.iter().all(u8::is_ascii_digit) => Resemblance::Guessed,
         _ => Resemblance::Same,
     }
+}
+
+/// Judges two objects that the sides added with one id. Uniting them removes one, so it takes more evidence.
+pub(super) fn judge_added(one: &Entry<'_>, other: &Entry<'_>, index: &Index<'_>) -> Resemblance {
+    let (id, common) = (id_text(one), common_members(one, other));
+    let is_serial = id.len() < GLOBAL_ID_BYTES && id.last().is_some_and(u8::is_ascii_digit);
+    let (is_alike, shares_value) = (have_same_shape(one, other), common.iter().any(is_kept));
+    let has_local_ids = index.has_local_ids(one.array) && index.has_local_ids(other.array);
+    if has_local_ids || (is_serial && !is_alike && !shares_value) {
+        return Resemblance::Different;
+    }
+    // One user may be assigned to two cards, and two new cards may come from one template.
+    let is_reference = |entry: &Entry<'_>| is_bare(entry) || index.shares_ids(entry);
+    if !is_alike || is_reference(one) || is_reference(other) || (one.has_new_owner && other.has_new_owner) {
+        return Resemblance::Guessed;
+    }
+    // Two new objects that got the next number often share a value too, such as their status.
+    let differs = |[a, b]: &[Value<'_>; 2]| {
+        a.kind() != Kind::Literal && b.kind() != Kind::Literal && a.meaning() != b.meaning()
+    };
+    if is_serial && (!shares_value || common.iter().any(differs)) {
+        return Resemblance::Guessed;
+    }
+    Resemblance::Same
+}
+
+/// Returns whether two objects of one version have their id for a reason, unlike column 1 and card 1.
+pub(super) fn may_be_reference(one: &Entry<'_>, other: &Entry<'_>) -> bool {
+    let is_kept_scalar =
+        |pair: &[Value<'_>; 2]| !pair[0].is_container() && !pair[1].is_container() && is_kept(pair);
+    !id_text(one).iter().all(u8::is_ascii_digit) || common_members(one, other).iter().any(is_kept_scalar)
+}
+
+fn id_text<'a>(entry: &Entry<'a>) -> Cow<'a, [u8]> {
+    entry.id.string().unwrap_or(entry.id.text().into())
+}
+
+fn is_bare(entry: &Entry<'_>) -> bool {
+    entry.value.children().count() == 1
+}
+
+fn is_kept([one, other]: &[Value<'_>; 2]) -> bool {
+    !is_default(*one) && one.meaning() == other.meaning()
 }
 
 /// Returns whether two thirds of the smaller object's names, apart from the id, are in the other one too.
