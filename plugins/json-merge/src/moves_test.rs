@@ -180,6 +180,14 @@ fn two_objects_with_the_next_number_stay() {
 }
 
 #[test]
+fn another_shape_is_reported_as_a_guess() {
+    check(
+        "",
+        "{'x':[A('s':'on','name':'n')],'y':[]} | {'x':[],'y':[A('s':'on','title':'t')]} | {'x':[A('s':'off','name':'n')],'y':[]} | {'x':[],'y':[A('s':'off','title':'t')]} | !/y/0",
+    );
+}
+
+#[test]
 fn plain_values_and_sets_are_not_followed() {
     check("", "{'x':['a']} | {'y':['a']} | {'z':['a']} | {'y':['a'],'z':['a']} | =/x");
     for rule in ["'/*':'set'", "'/*':'value'"] {

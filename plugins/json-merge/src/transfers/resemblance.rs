@@ -27,9 +27,10 @@ pub(super) fn judge(old: &Entry<'_>, new: &Entry<'_>, index: &Index<'_>) -> Rese
     match (have_same_shape(old, new), common_members(old, new).iter().any(is_kept)) {
         (true, true) => Resemblance::Same,
         (false, false) => Resemblance::Different,
+        (false, true) => Resemblance::Guessed,
         // Only numbers are commonly counted anew in each array.
-        _ if id.iter().all(u8::is_ascii_digit) => Resemblance::Guessed,
-        _ => Resemblance::Same,
+        (true, false) if id.iter().all(u8::is_ascii_digit) => Resemblance::Guessed,
+        (true, false) => Resemblance::Same,
     }
 }
 
