@@ -89,7 +89,9 @@ impl Timeline<'_, '_> {
     /// Destroys machines in a random phase of a change. The operator reacts while faults go on.
     fn strike(&mut self) -> Check {
         let phases = [Phase::Copy, Phase::Copy, Phase::Join, Phase::Switch, Phase::Back, Phase::Settled];
-        let phase = self.world().moves.rng.pick(&phases).copied();
+        // Copies that gather in one datacenter are most at risk before they have arrived.
+        let phases = if self.world().options.gathers_copies > 0 { &[Phase::Copy] } else { &phases[..] };
+        let phase = self.world().moves.rng.pick(phases).copied();
         let until_us = self.world().now_us + STRIKE_US_MAX;
         while self.world().moves.layout.phase() != phase && self.world().now_us < until_us {
             self.step()?;
@@ -217,10 +219,15 @@ impl World {
         };
         let staying: Vec<usize> = (0..self.machines.len()).filter(stays).collect();
         let Some(&spared) = self.moves.rng.pick(&staying) else { return };
-        let others: Vec<usize> = (0..self.machines.len()).filter(|node| *node != spared).collect();
+        let mut others: Vec<usize> = (0..self.machines.len()).filter(|node| *node != spared).collect();
+        let takes_datacenter = self.options.gathers_copies > 0;
+        if takes_datacenter {
+            others.retain(|node| self.machines[*node].datacenter != self.machines[spared].datacenter);
+        }
         let Some(&first) = self.moves.rng.pick(&others) else { return };
         let (datacenter, mut victims) = (self.machines[first].datacenter, BTreeSet::from([first]));
-        if datacenter != self.machines[spared].datacenter && self.moves.rng.chance(700) {
+        if takes_datacenter || (datacenter != self.machines[spared].datacenter && self.moves.rng.chance(700))
+        {
             self.count("datacenter destroyed");
             victims.extend(others.iter().filter(|node| self.machines[**node].datacenter == datacenter));
         } else {

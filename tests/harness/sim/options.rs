@@ -196,7 +196,7 @@ options! {
     fewer_copies_permille,
     /// If 1, each change of copies gives one datacenter as many as it can hold, and the others one.
     trades_copies,
-    /// If 1, each change of copies moves all of them to one datacenter.
+    /// If 1, each change of copies moves all of them to one datacenter, and a disaster destroys a whole one.
     gathers_copies,
     /// If 1, each client uses only the nodes of one datacenter.
     local_clients,
