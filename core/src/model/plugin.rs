@@ -55,6 +55,8 @@ pub enum Base {
         siblings: Vec<PluginSibling>,
         /// The value before each step.
         bases: Vec<Base>,
+        /// Whether a step may contain a change that no client made. The conflict log keeps only the resulting report.
+        is_guess: bool,
     },
     /// Both sides started from nothing.
     None,
@@ -75,7 +77,7 @@ impl Base {
     pub fn size_bytes(&self) -> usize {
         match self {
             Base::Value { value, .. } => value.len(),
-            Base::Merged { siblings, bases } | Base::Replay { siblings, bases } => {
+            Base::Merged { siblings, bases } | Base::Replay { siblings, bases, .. } => {
                 let values = siblings.iter().filter_map(|sibling| sibling.content.as_ref());
                 values.map(Bytes::len).chain(bases.iter().map(Base::size_bytes)).sum()
             }
@@ -94,7 +96,7 @@ pub struct MergeReport {
     pub discarded: Vec<String>,
     /// Both sides made the same change, and the result has it once.
     pub coincided: Vec<String>,
-    /// Whether the plugin does not report.
+    /// Whether the plugin does not report, or a join had to guess a base.
     pub is_unknown: bool,
 }
 

@@ -67,6 +67,8 @@ pub struct Ledger {
     pub awaited: BTreeMap<(KeyIndex, usize), (DotSet, u64)>,
     /// The edits that were stored without the value from which they were made, because their client sent none.
     pub without_parent: BTreeSet<EditId>,
+    /// The values that went into a join that was reported as a guess.
+    pub guessed: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.
     pub patched_over: BTreeSet<EditId>,
     /// The edits that an entry of the conflict log reports as discarded, and has among its inputs.
@@ -155,7 +157,7 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
         let may_return = |old: &EditId| ledger.chosen.contains(old) || may_apply_twice(history, *old);
         let is_back = |old: &EditId| shown.shows(*old) && is_kept(old) && !may_return(old);
         if let Some(old) = edit.replaced().filter(is_back)
-            && !may_span_join(history, shown, *id)
+            && !may_span_join(history, shown, *id, old)
         {
             return violated("C46", format!("edit {id} replaced edit {old}, which is back in {shown:?}"));
         }

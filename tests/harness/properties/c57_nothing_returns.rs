@@ -215,7 +215,7 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         let has_other_place = write.duplicates(history).any(|other| {
             !(is_abandoned(history, other, write) || (other.document.has(*old) && other.document.shows(edit)))
         }) || ledger.stored.iter().any(is_unseen_copy);
-        if !Exemption::StoredTwice.applies_if(has_other_place) && !may_span_join(history, shown, edit) {
+        if !Exemption::StoredTwice.applies_if(has_other_place) && !may_span_join(history, shown, edit, *old) {
             let name = history.name(write.dot);
             return violated(
                 "C57",
@@ -227,14 +227,18 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
 }
 
 /// Returns whether a document has a put that replay cannot apply by itself, and that is concurrent with `edit`.
-pub(super) fn may_span_join(history: &History, shown: &Document, edit: EditId) -> bool {
+/// A join that brings `old` back must also have reported its guess.
+pub(super) fn may_span_join(history: &History, shown: &Document, edit: EditId, old: EditId) -> bool {
     let ledger = &history.ledger;
     let lacks = |one: EditId, other: EditId| {
         ledger.stored.iter().any(|write| write.edit == Some(one) && !write.document.has(other))
     };
     let is_concurrent = |other: &EditId| shown.has(*other) && lacks(edit, *other) && lacks(*other, edit);
-    Exemption::StepNotKept
-        .applies_if(ledger.coordinators_of(shown) >= 3 && ledger.without_parent.iter().any(is_concurrent))
+    Exemption::StepNotKept.applies_if(
+        ledger.guessed.contains(&old)
+            && ledger.coordinators_of(shown) >= 3
+            && ledger.without_parent.iter().any(is_concurrent),
+    )
 }
 
 /// Returns whether `attempt` is the first attempt of `retry`, and no write has built on it alone.

@@ -18,7 +18,7 @@ use crate::properties::c57_nothing_returns::{self, Delete, Stored};
 use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
 use merganser_core::base::mutant::Mutant;
-use merganser_core::model::plugin::{PatchFormat, PluginCall};
+use merganser_core::model::plugin::{Base, PatchFormat, PluginCall};
 use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
@@ -501,7 +501,7 @@ impl World {
         Ok(())
     }
 
-    /// Records what a call of the documents' plugin overwrote.
+    /// Records what a call of the documents' plugin overwrote or guessed.
     pub(super) fn note_document_call(&mut self, call: &PluginCall) {
         let ledger = &mut self.history.ledger;
         if let PluginCall::Patch { document: Some(value), patch, .. } = call
@@ -509,6 +509,14 @@ impl World {
                 (Document::decode(value), document::decode_patch(patch))
         {
             ledger.patched_over.extend(document.fields.get(&field));
+        }
+        if let PluginCall::Resolve { bases, .. } = call
+            && let [Base::Replay { siblings, is_guess: true, .. }] = &bases[..]
+        {
+            for document in siblings.iter().filter_map(|step| Document::decode(step.content.as_ref()?)) {
+                ledger.guessed.extend(document.fields.values());
+            }
+            self.count("join guessed a base");
         }
     }
 

@@ -193,7 +193,7 @@ fn put_bases(b: &mut BytesMut, bases: &[Base]) {
                 b.bytes(value);
                 put_optional(b, content_type.as_ref());
             }
-            Base::Merged { siblings, bases } | Base::Replay { siblings, bases } => {
+            Base::Merged { siblings, bases } | Base::Replay { siblings, bases, .. } => {
                 b.put_u8(if matches!(base, Base::Merged { .. }) { 3 } else { 4 });
                 let view = |PluginSibling { dots, stamp, content, content_type }| SiblingView {
                     content,
@@ -219,6 +219,7 @@ fn read_bases(r: &mut Reader, depth: usize) -> Result<Vec<Base>, Malformed> {
         4 if depth == 0 => Ok(Base::Replay {
             siblings: read_siblings(r)?.into_iter().map(for_plugin).collect(),
             bases: read_bases(r, depth + 1)?,
+            is_guess: false,
         }),
         _ => Err(Malformed("base")),
     };

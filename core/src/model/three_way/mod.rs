@@ -12,7 +12,7 @@ use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginSibling};
-use crate::model::version::{Ancestor, Lineage, Past, Siblings};
+use crate::model::version::{Ancestor, DotSet, Lineage, Past, Siblings};
 use bytes::Bytes;
 use resends::Resends;
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ pub(crate) fn bases(
             || (state.awaits_original() && !mutant!(mutant, AwaitsCollectedWrites));
         if must_wait {
             // A plugin may merge without a base, so it gets a replay that cannot start.
-            return vec![Base::Replay { siblings: Vec::new(), bases: vec![Base::Lost] }];
+            return vec![Base::Replay { siblings: Vec::new(), bases: vec![Base::Lost], is_guess: false }];
         }
         if let Some(replay) = replay::plan(state, shown, mutant) {
             return vec![replay];
@@ -61,8 +61,25 @@ pub(crate) fn bases(
     let attempts = edits.with_attempts(state, mutant);
     // A keyspace that merges at read has no edit ids.
     let resends = if settings.merge_at_write { edits } else { attempts.clone() };
-    Search { state, pasts, resends, attempts, places: &places, calls_left: INNER_CALLS_MAX, mutant }
-        .bases(lineages)
+    let bases =
+        Search { state, pasts, resends, attempts, places: &places, calls_left: INNER_CALLS_MAX, mutant }
+            .bases(lineages);
+    // A merge by common ancestors spans all joins since then. A conflict with a delete is logged in any case.
+    let joins_values = shown.len() > 1 && shown.iter().all(|sibling| sibling.content.is_some());
+    if settings.merge_at_write
+        && joins_values
+        && !bases.iter().any(Base::is_lost)
+        && winners_can_differ(state)
+    {
+        return vec![Base::Replay { siblings: shown.to_vec(), bases, is_guess: true }];
+    }
+    bases
+}
+
+/// Returns whether two joins may have chosen different winners among the same edits. That takes a third coordinator.
+fn winners_can_differ(state: &Siblings) -> bool {
+    let ancestries = state.iter().filter_map(|(_, version)| version.ancestry.as_ref());
+    DotSet::union(ancestries.map(|ancestry| &ancestry.lineage.dots)).actors() > 2
 }
 
 /// The index of a version, and of an ancestor in its past.
@@ -181,11 +198,16 @@ pub fn fold<E>(
     bases: &[Base],
     merge: &mut impl FnMut(Base, &PluginSibling, &PluginSibling) -> Result<PluginAnswer, E>,
 ) -> Result<PluginAnswer, E> {
-    if let [Base::Replay { siblings, bases }] = bases {
+    if let [Base::Replay { siblings, bases, is_guess }] = bases {
         if siblings.is_empty() {
             return Ok(PluginAnswer::Unresolved(AWAITS_WRITES.into()));
         }
-        return fold(siblings, bases, merge);
+        let mut answer = fold(siblings, bases, merge)?;
+        if let PluginAnswer::Keep { report: Some(report), .. } = &mut answer {
+            // The plugin cannot tell what a wrong base has undone, so the join must be logged whatever it reports.
+            report.is_unknown |= *is_guess && report.discarded.is_empty();
+        }
+        return Ok(answer);
     }
     let Some((first, others)) = siblings.split_first() else { return Ok(PluginAnswer::Delete) };
     let mut left = first.clone();

@@ -6,8 +6,8 @@
 //!
 //! `steps` searches for them. See `docs/decisions/merging-at-write.md`.
 
-use super::steps::{self, Step};
-use super::{Place, RESTORED_BYTES_MAX, last_dot};
+use super::steps::{self, Before, Step};
+use super::{Place, RESTORED_BYTES_MAX, last_dot, winners_can_differ};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
@@ -43,19 +43,15 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
 
     let mut siblings = vec![restore(&mut pasts, start)?];
     let mut bases = Vec::new();
-    for Step { before, after } in steps {
-        let mut base = Base::None;
-        if let Some(before) = before
-            && let PluginSibling { content: Some(value), content_type, .. } = restore(&mut pasts, before)?
-        {
-            base = Base::Value { value, content_type };
-        }
+    let is_guess = steps.iter().any(|step| step.is_guess) && winners_can_differ(state);
+    for Step { before, after, .. } in steps {
+        let base = restore_base(&mut pasts, before)?;
         let mut after = restore(&mut pasts, after)?;
         after.stamp = after.stamp.max(siblings.last()?.stamp.next());
         bases.push(base);
         siblings.push(after);
     }
-    Some(Base::Replay { siblings, bases })
+    Some(Base::Replay { siblings, bases, is_guess })
 }
 
 /// Searches for steps that do without the values which a delete has removed, because a delete keeps no base.
@@ -98,6 +94,20 @@ fn awaits_merge(state: &Siblings, pasts: &[Past]) -> bool {
     let known = state.seen_or_inherited();
     let mut eras = pasts.iter().take(state.values().count()).map(|past| past.ancestors()[0].lineage.era);
     eras.any(|era| matches!(era, Some(Era::Submitted { merge, .. }) if !known.contains(merge)))
+}
+
+fn restore_base(pasts: &mut [Past], before: Before) -> Option<Base> {
+    Some(match before {
+        Before::Nothing => Base::None,
+        Before::Kept(place) => {
+            let PluginSibling { content, content_type, .. } = restore(pasts, place)?;
+            content.map_or(Base::None, |value| Base::Value { value, content_type })
+        }
+        Before::Merged(inputs, bases) => Base::Merged {
+            siblings: inputs.into_iter().map(|input| restore(pasts, input)).collect::<Option<_>>()?,
+            bases: bases.into_iter().map(|base| restore_base(pasts, base)).collect::<Option<_>>()?,
+        },
+    })
 }
 
 fn restore(pasts: &mut [Past], (version, index): Place) -> Option<PluginSibling> {

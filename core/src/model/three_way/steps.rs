@@ -4,10 +4,11 @@
 //! therefore skipped or applied twice. Two further rules hold as long as the values that they need are kept:
 //!
 //! - A step spans no join. Two joins can choose different winners, and that difference is nobody's edit. A put
-//!   without a base may contain such a choice too, so it belongs in the trunk.
+//!   without a base may contain such a choice too, so it belongs in the trunk. If several versions have one, its step
+//!   starts from a merge of the siblings that its client saw.
 //! - An edit with several copies is applied after the writes that precede any of them, so none of those undoes it.
 
-use super::{Place, Resends};
+use super::{Place, Resends, winners_can_differ};
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::version::{Ancestor, DotSet, Era, Lineage, Past, Siblings};
@@ -18,12 +19,35 @@ const TRUNKS_MAX: usize = 3;
 /// How often the versions are gone through. A step may depend on one that comes later in the order, and each edit with
 /// several copies takes up to two passes.
 const PASSES_MAX: usize = 256;
+/// The maximum number of plugin calls that compute the value before one step.
+const MERGES_MAX: usize = 16;
 
 /// The values before and after one or more writes.
 pub(super) struct Step {
-    /// `None` if the step starts from nothing.
-    pub(super) before: Option<Place>,
+    pub(super) before: Before,
     pub(super) after: Place,
+    /// Whether the two may also differ in something that none of the writes has changed.
+    pub(super) is_guess: bool,
+}
+
+/// The value from which a step starts.
+#[derive(PartialEq)]
+pub(super) enum Before {
+    Nothing,
+    Kept(Place),
+    /// The merge of these versions, with a base for each after the first.
+    Merged(Vec<Place>, Vec<Before>),
+}
+
+/// Which steps a search accepts.
+#[derive(Clone, Copy, PartialEq)]
+enum Accepts {
+    /// Those that consist of edits with a known base.
+    Edits,
+    /// Also those with a client's own merge of siblings.
+    Resolutions,
+    /// Also those that span a join.
+    Joins,
 }
 
 /// Returns the value to start from, and the steps that add all other writes. `pasts` are those of the state's values,
@@ -42,18 +66,22 @@ pub(super) fn find(
     let versions = Vec::from_iter((0..kept.chains.len()).map(|version| &kept.at((version, 0)).lineage));
     let (copies, joined) = (attempts.unjoined(&versions), attempts.joined(&versions));
 
-    let basic = Rules { resends: &resends, postponed: &[], joined: &[], may_span_joins: true };
+    let basic = Rules { resends: &resends, postponed: &[], joined: &[], accepts: Accepts::Joins };
     let mut preferred = Vec::new();
     let mut trunks = Vec::from_iter(0..versions.len().min(TRUNKS_MAX));
     // Nodes of earlier protocols know only the basic rule, and all nodes must get the same result.
     if state.iter().any(|(_, version)| version.lists_requests()) {
-        let may_span_joins = mutant!(mutant, StepSpansJoin);
+        let mut strict = vec![if !mutant!(mutant, StepSpansJoin) { Accepts::Edits } else { Accepts::Joins }];
+        if !kept.without_base.is_empty() && winners_can_differ(state) {
+            strict.push(Accepts::Resolutions);
+        }
         // An attempt that is already joined still counts, because its value may be kept as a step.
         if !attempts.is_empty() && !mutant!(mutant, ReplaysFirstAttempt) {
             let ordered = Rules { resends: &attempts, postponed: &copies, joined: &joined, ..basic };
-            preferred.extend([Rules { may_span_joins, ..ordered }, ordered]);
+            preferred.extend(strict.iter().map(|&accepts| Rules { accepts, ..ordered }));
+            preferred.push(ordered);
         }
-        preferred.push(Rules { may_span_joins, ..basic });
+        preferred.extend(strict.iter().map(|&accepts| Rules { accepts, ..basic }));
         // The version with the most writes needs the fewest steps.
         trunks.extend((TRUNKS_MAX..versions.len()).max_by_key(|version| versions[*version].depth()));
         trunks.extend((TRUNKS_MAX..versions.len()).find(|version| {
@@ -113,6 +141,42 @@ impl<'a> Kept<'a> {
         let places = self.by_lineage.get(lineage)?;
         places.iter().find(|place| place.0 == version).or(places.first()).copied()
     }
+
+    /// Returns the merge of the latest versions within a lineage, like a virtual base in Git. Unlike their replay, it
+    /// has no other winner where they all agree.
+    fn merge_of(&self, lineage: &Lineage, resends: &Resends, merges_left: &mut usize) -> Option<Before> {
+        let is_version = |place: &Place| self.at(*place).dot.is_some() && self.at(*place).has_value;
+        let versions = Vec::from_iter(
+            self.by_lineage.values().filter_map(|places| places.iter().copied().find(is_version)),
+        );
+        let lineages = Vec::from_iter(versions.iter().map(|place| &self.at(*place).lineage));
+        let mut inputs =
+            Vec::from_iter(lineage.latest_within(&lineages).into_iter().map(|index| versions[index]));
+        // An editor's value can be compared only with a lineage that has its merge.
+        inputs.sort_by_key(|place| self.at(*place).lineage.follows_merge());
+        let (first, others) = inputs.split_first()?;
+        *merges_left = merges_left.checked_sub(others.len())?;
+
+        let mut left = self.at(*first).lineage.clone();
+        let mut bases = Vec::new();
+        for input in others {
+            let right = &self.at(*input).lineage;
+            let common = left.intersection(right)?;
+            if resends.would_repeat(&common, &left, right) {
+                return None;
+            }
+            bases.push(match self.find(&common, input.0) {
+                Some(place) => Before::Kept(place),
+                None if common == Lineage::default() => Before::Nothing,
+                None => self.merge_of(&common, resends, merges_left)?,
+            });
+            left = Lineage::union(vec![left, right.clone()]);
+        }
+        if left != *lineage {
+            return None;
+        }
+        Some(if bases.is_empty() { Before::Kept(*first) } else { Before::Merged(inputs, bases) })
+    }
 }
 
 /// Returns the values that lead to a version, from its own past and from those of the hidden versions.
@@ -151,7 +215,7 @@ struct Rules<'a> {
     postponed: &'a [Dot],
     /// The same, for copies that a join has already put in order. They may stay in the trunk.
     joined: &'a [Dot],
-    may_span_joins: bool,
+    accepts: Accepts,
 }
 
 /// A step that the result is ready for.
@@ -258,42 +322,55 @@ impl<'a> Replay<'a> {
         let ancestor = self.kept.at(after);
         let common = ancestor.lineage.intersection(&self.lineage)?;
         let before = self.kept.find(&common, after.0);
-        if before.is_none() && common != Lineage::default() {
+        let is_lost = before.is_none() && common != Lineage::default();
+        let accepts = self.rules.accepts;
+        if is_lost && accepts != Accepts::Resolutions {
             return None;
         }
         let added = ancestor.lineage.dots.minus(&common.dots);
         let is_one_edit = is_own_edit(ancestor, &added);
         let is_duplicate = self.rules.resends.would_repeat(&common, &self.lineage, &ancestor.lineage);
-        let step = Step { before, after };
-        if !is_one_edit
-            && (is_duplicate || (!self.rules.may_span_joins && self.spans_join(version, &step, &added)))
-        {
+        if is_duplicate && !is_one_edit {
             return None;
         }
-        if !self.rules.may_span_joins
-            && !is_duplicate
-            && self.kept.without_base.iter().any(|dot| added.contains(*dot))
-        {
-            // Only a version that was stored is certain to be what its client saw.
-            let starts_at_version = before.is_some_and(|before| self.kept.at(before).dot.is_some());
-            if !(is_one_edit && starts_at_version) {
+        let lacks_base = !is_duplicate && self.kept.without_base.iter().any(|dot| added.contains(*dot));
+        // Only a version that was stored is certain to be what its client saw.
+        let starts_at_version = before.is_some_and(|before| self.kept.at(before).dot.is_some());
+        if lacks_base && accepts == Accepts::Edits && !(is_one_edit && starts_at_version) {
+            return None;
+        }
+        let needs_base = lacks_base && !starts_at_version && common != Lineage::default();
+        let step = if needs_base && is_one_edit && accepts == Accepts::Resolutions {
+            let mut merges_left = MERGES_MAX;
+            let before = self.kept.merge_of(&common, self.rules.resends, &mut merges_left)?;
+            // The client may instead have read a join, and not have sent it as its base.
+            Step { before, after, is_guess: true }
+        } else {
+            let is_inexact = needs_base || (!is_one_edit && self.spans_join(version, before, after, &added));
+            if is_lost || (is_inexact && accepts != Accepts::Joins) {
                 return None;
             }
-        }
+            // A join that only another version keeps need not be the one from which these writes were made.
+            let starts_at_other_join = !starts_at_version
+                && !common.follows_merge()
+                && before.is_some_and(|before| before.0 != after.0 && self.kept.at(before).has_value);
+            let before = before.map_or(Before::Nothing, Before::Kept);
+            Step { before, after, is_guess: is_inexact || starts_at_other_join }
+        };
         let is_postponed = !is_duplicate
             && self.rules.postponed.iter().chain(self.rules.joined).any(|dot| added.contains(*dot));
         Some(Ready { step, is_one_edit, is_duplicate, is_postponed })
     }
 
     /// Returns whether one of the writes that a step adds is concurrent with the value at which it starts.
-    fn spans_join(&self, version: usize, step: &Step, added: &DotSet) -> bool {
-        let Some(before) = step.before.map(|before| self.kept.at(before)) else { return false };
+    fn spans_join(&self, version: usize, before: Option<Place>, after: Place, added: &DotSet) -> bool {
+        let Some(before) = before.map(|before| self.kept.at(before)) else { return false };
         // If `before` was itself the trunk of the join, that join has added only edits to it. This keeps it to one
         // step if a coordinator receives another's writes, but cannot send its own.
         if added.actors() == 1 && before.dot.is_some_and(|dot| dot.actor < added.spans()[0].actor) {
             return false;
         }
-        let after = &self.kept.at(step.after).lineage;
+        let after = &self.kept.at(after).lineage;
         self.kept.chains[version].iter().any(|place| {
             let inner = &self.kept.at(*place).lineage;
             inner.era == after.era
@@ -308,7 +385,10 @@ impl<'a> Replay<'a> {
         self.lineage = Lineage::union(vec![std::mem::take(&mut self.lineage), added]);
         match self.steps.last_mut() {
             _ if is_duplicate => {}
-            Some(last) if Some(last.after) == step.before => last.after = step.after,
+            Some(last) if Before::Kept(last.after) == step.before => {
+                last.after = step.after;
+                last.is_guess |= step.is_guess;
+            }
             _ => self.steps.push(step),
         }
     }

@@ -6,7 +6,7 @@ use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Settings};
 use crate::model::leaf::SlotCounts;
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Want};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Resolution, Want};
 use crate::model::storage_key;
 use crate::model::version::{KeyState, Lineage, codec};
 use crate::protocol::event::Event;
@@ -718,18 +718,23 @@ fn unreachable_document_is_not_taken_for_collected() {
     });
 }
 
+/// Lets `y` and `z` join the titles `a` and `b` in different orders, while `x` replaces `a`.
+fn choose_different_titles(scene: &mut Scene, [x, y, z]: [usize; 3]) {
+    scene.split_at("title=none");
+    scene.update(x, "title=a");
+    scene.update(y, "title=b");
+    for (from, to, change) in [(x, z, "z=1"), (y, z, "z=2"), (x, y, "y=1")] {
+        scene.deliver(from, to);
+        scene.update(to, change);
+    }
+    scene.update(x, "title=new");
+}
+
 #[test]
 fn three_coordinators_bring_nothing_back() {
-    let title = |[x, y, z]: [usize; 3], mutant| {
+    let title = |nodes, mutant| {
         let scene = &mut Scene::new(&merge_at_write(), mutant);
-        scene.split_at("title=none");
-        scene.update(x, "title=a");
-        scene.update(y, "title=b");
-        for (from, to, change) in [(x, z, "z=1"), (y, z, "z=2"), (x, y, "y=1")] {
-            scene.deliver(from, to);
-            scene.update(to, change);
-        }
-        scene.update(x, "title=new");
+        choose_different_titles(scene, nodes);
         scene.heal()
     };
     // `b` and `new` are concurrent, so either may win.
@@ -738,6 +743,52 @@ fn three_coordinators_bring_nothing_back() {
         assert!(["title=b y=1 z=2", "title=new y=1 z=2"].contains(&shown.as_str()), "{order:?}: {shown}");
     }
     assert!(ORDERS.iter().any(|order| title(*order, Some(Mutant::StepSpansJoin)) == "title=a y=1 z=2"));
+}
+
+/// Adds a field as a sibling, and lets a client merge the two.
+fn resolve_by_hand(scene: &mut Scene, node: usize, field: &str) {
+    let merged = patched(scene.read(node).document.as_bytes(), field.as_bytes());
+    let blind = scene.put(field, Basis::Blind, None, None);
+    scene.send(node, &blind);
+    let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
+    let Outcome::Got(reply) = scene.cluster.request(node, Level::One, get) else { panic!() };
+    assert_eq!(reply.siblings.len(), 2);
+    let resolution = scene.put(&merged, Basis::Context(reply.context), None, None);
+    scene.send(node, &resolution);
+}
+
+#[test]
+fn two_resolutions_bring_nothing_back() {
+    for order @ [x, _, z] in ORDERS {
+        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() }, None);
+        choose_different_titles(scene, order);
+        resolve_by_hand(scene, x, "ada=1");
+        resolve_by_hand(scene, z, "ben=1");
+        let shown = scene.heal();
+        let allowed = ["b", "new"].map(|title| format!("ada=1 ben=1 title={title} y=1 z=2"));
+        assert!(allowed.contains(&shown), "{order:?}: {shown}");
+    }
+}
+
+#[test]
+fn only_a_guess_is_reported() {
+    for resolutions in 0..=2 {
+        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() }, None);
+        scene.split_at("id=1");
+        for node in 0..3 {
+            scene.update(node, &format!("n{node}=1"));
+        }
+        scene.deliver(2, 1);
+        scene.update(1, "n1=2");
+        // One resolution can be the trunk, and so needs no base.
+        for node in 0..resolutions {
+            resolve_by_hand(scene, node, &format!("r{node}=1"));
+        }
+        scene.heal();
+        let resolution = scene.cluster.get(0, Level::All).resolution;
+        let Resolution::Resolved { report: Some(report), .. } = resolution else { panic!("{resolution:?}") };
+        assert_eq!(report.is_unknown, resolutions == 2);
+    }
 }
 
 /// Lets three editors add, change and remove fields of their own at random nodes, which exchange states only now and
