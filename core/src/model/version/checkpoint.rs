@@ -21,9 +21,11 @@ pub struct Departure {
     /// The checkpoint's dots, which stand for the removed ones in a lattice's claim. If empty, the claim
     /// would lose what only the dead actors identify.
     pub checkpoint: DotSet,
-    /// All written dots of the checkpointed value. A context that covers them counts as covering the
-    /// checkpoint.
+    /// All written dots of the checkpointed value.
     pub checkpointed: DotSet,
+    /// The writes that the checkpoint stands for, and that no delete had seen. Deletes that cover them count as
+    /// covering the checkpoint.
+    pub protected: DotSet,
 }
 
 impl Departure {
@@ -34,10 +36,10 @@ impl Departure {
             && claim.within(&DotSet::union([&self.checkpointed, &self.leaves, &self.checkpoint].into_iter()))
     }
 
-    /// Returns `seen` plus the checkpoint, if `seen` covers the whole value and lacks the checkpoint.
+    /// Returns `seen` plus the checkpoint, if `seen` lacks it but covers the writes that it protects.
     pub fn widened(&self, seen: &DotSet) -> Option<DotSet> {
-        let has_seen_all =
-            !self.checkpointed.is_empty() && self.checkpointed.within(seen) && !self.checkpoint.within(seen);
+        let is_of_value = !self.checkpointed.intersection(seen).is_empty();
+        let has_seen_all = is_of_value && self.protected.within(seen) && !self.checkpoint.within(seen);
         has_seen_all.then(|| DotSet::union([seen, &self.checkpoint].into_iter()))
     }
 }
@@ -51,14 +53,20 @@ impl KeyState {
         if leaves.is_empty() {
             return None;
         }
-        let (checkpoint, checkpointed) = match self {
+        let (checkpoint, checkpointed, protected) = match self {
             KeyState::Lattice(state) => {
                 let value = state.iter().next()?;
-                (value.hollow.without(&retire), value.written().into_owned())
+                let (checkpoint, written) = (value.hollow.without(&retire), value.written().into_owned());
+                let mut protected = written.minus(&state.removed);
+                // The checkpoint of a second GC coordinator may stand for other actors than these.
+                if checkpoint.actors() == 1 {
+                    protected = protected.intersection(&leaves);
+                }
+                (checkpoint, written, protected)
             }
-            KeyState::Causal(_) | KeyState::Lww(_) | KeyState::Atomic(_) => (DotSet::new(), DotSet::new()),
+            KeyState::Causal(_) | KeyState::Lww(_) | KeyState::Atomic(_) => Default::default(),
         };
-        Some(Departure { leaves, checkpoint, checkpointed })
+        Some(Departure { leaves, checkpoint, checkpointed, protected })
     }
 
     /// Returns the state without the departed dots. Returns `None` if it has none of them, or if one belongs
@@ -104,7 +112,7 @@ impl Fragments {
 
     /// Removes the departed dots. A fragment that does not include the checkpoint keeps its claim, because
     /// joining it with one that does changes nothing.
-    fn departed(&self, departure: &Departure) -> Fragments {
+    pub(crate) fn departed(&self, departure: &Departure) -> Fragments {
         let removed = departure.widened(&self.removed).unwrap_or_else(|| self.removed.clone());
         self.with(removed.minus(&departure.leaves), |fragment| {
             let claim = fragment.claim.minus(&departure.leaves);
@@ -122,7 +130,9 @@ impl Fragments {
 
     /// Returns the state with these dots added to `removed`.
     pub(crate) fn removing(&self, dead: &DotSet) -> Fragments {
-        self.with(DotSet::union([&self.removed, dead].into_iter()), Fragment::clone)
+        let mut state = self.clone();
+        state.fill(dead);
+        state
     }
 }
 

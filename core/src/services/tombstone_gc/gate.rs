@@ -54,7 +54,7 @@ impl GcMarkers {
         gc_marker.shortened(state)
     }
 
-    /// Extends a client's context of a lattice with the checkpoints that have replaced its dots. Returns
+    /// Extends what a lattice's deletes have seen with the checkpoints that have replaced those dots. Returns
     /// `None` if there are none.
     pub(crate) fn widened(&self, storage_key: &Bytes, seen: &DotSet) -> Option<DotSet> {
         let gc_marker = self.in_force(storage_key)?;

@@ -200,6 +200,32 @@ fn a_delete_that_had_seen_all_takes_all_before_and_after_the_dead_have_left() {
 }
 
 #[test]
+fn partial_deletes_add_up() {
+    // The last put is by an actor that stays alive.
+    for order in [[0, 1, 2], [0, 2, 1], [2, 0, 1]] {
+        for retires_before in 0..3 {
+            let mut cluster = cluster();
+            let contexts = [0, 1, 2]
+                .map(|node| cluster.wrote(node, Level::All, &format!("w{node}"), Basis::Unsaid).context);
+            cluster.run_for(1_000);
+            for (step, put) in order.into_iter().enumerate() {
+                if step == retires_before {
+                    for node in [0, 1] {
+                        cluster.boot(node);
+                        cluster.run_for(100);
+                    }
+                    cluster.run_for(60_000);
+                    assert!(named_actors(&cluster).iter().all(|actors| *actors <= 2), "{:?}", held(&cluster));
+                }
+                assert_eq!(words(&mut cluster, 0), ["w0", "w1", "w2"]);
+                delete(&mut cluster, step, contexts[put].clone());
+            }
+            assert!(held(&cluster).iter().all(Fragments::is_empty), "{order:?}, {retires_before}");
+        }
+    }
+}
+
+#[test]
 fn an_operation_with_a_context_from_before_is_not_told_that_its_context_is_unknown() {
     let mut cluster = cluster();
     crash_loop(&mut cluster, 0, 4);

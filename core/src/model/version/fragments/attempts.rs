@@ -16,8 +16,8 @@ pub const LATEST_WRITES_MAX: usize = 64;
 /// How many of each actor's latest retries a key remembers, however many other writes follow them.
 pub const RETRIES_MAX: usize = 1_024;
 
-/// The request of an entry that stands for a span of writes which a delete has removed before they arrived. Its
-/// `expires_at` is the time of that delete.
+/// The request of an entry that stands for a span of writes which a delete has removed before they arrived, or
+/// that have been retired. Its `expires_at` is the time of that delete.
 const UNRECEIVED: u64 = 0;
 
 /// An attempt of a client's write that was stored.
@@ -91,6 +91,15 @@ impl Fragments {
         self.normalize();
     }
 
+    /// Returns `removed`, and the retired dots that deletes are remembered to have seen.
+    pub(crate) fn removed_with_retired(&self) -> DotSet {
+        let mut removed = self.removed.clone();
+        for entry in self.attempts.iter().filter(|attempt| attempt.is_unreceived()) {
+            removed.join(&DotSet::single(entry.dot, entry.previous));
+        }
+        removed
+    }
+
     /// Adds attempts, removes those that a delete has made obsolete, and then forgets the oldest beyond the limits.
     /// The caller must normalize the state.
     ///
@@ -99,6 +108,8 @@ impl Fragments {
     pub(super) fn join_attempts(&mut self, others: &[StoredAttempt], of_lower_epoch: &[StoredAttempt]) {
         self.attempts.extend_from_slice(others);
         for deleted in Vec::from_iter(self.attempts.iter().copied().filter(StoredAttempt::is_unreceived)) {
+            // The entry may come from a replica that has retired these dots before this one.
+            self.removed.join(&DotSet::single(deleted.dot, deleted.previous).intersection(&self.seen()));
             self.attempts.extend(of_lower_epoch.iter().filter(|attempt| deleted.has_deleted(attempt)));
             for attempt in self.attempts.iter_mut().filter(|attempt| deleted.has_deleted(attempt)) {
                 attempt.expires_at = None;
@@ -138,7 +149,7 @@ impl Fragments {
         for attempt in &self.attempts {
             // Expiry removes dots too, but must not shorten the life of an attempt that has a later deadline.
             let may_have_expired = attempt.expires_at.is_some_and(|at| at.0 <= self.stamp.millis);
-            if self.removed.contains(attempt.dot) && !may_have_expired {
+            if self.removed.contains(attempt.dot) && !may_have_expired && !attempt.is_unreceived() {
                 deleted.push(attempt.request);
             }
         }

@@ -6,7 +6,7 @@
 
 mod packing;
 
-use crate::base::id::{Dot, OpId};
+use crate::base::id::{Dot, Millis, OpId};
 use crate::model::version::{Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings, codec};
 use crate::protocol::event::Record;
 use crate::protocol::message::tombstone_gc::GcAction;
@@ -163,15 +163,19 @@ impl GcMarker {
         left
     }
 
-    /// Extends a client's context with each lattice checkpoint whose replaced dots it has all seen. Returns
+    /// Extends what deletes have seen with each lattice checkpoint whose replaced dots they have all seen. Returns
     /// `None` if there is no such checkpoint.
     pub(super) fn widened(&self, seen: &DotSet) -> Option<DotSet> {
         let mut wider = None;
-        for retirement in self.all_in_force() {
+        // One checkpoint may stand for another, and members may learn of the two in either order.
+        loop {
             let known = wider.as_ref().unwrap_or(seen);
-            wider = retirement.departure.widened(known).or(wider);
+            let next = self.all_in_force().find_map(|it| it.departure.widened(known));
+            if next.is_none() {
+                return wider;
+            }
+            wider = next;
         }
-        wider
     }
 
     /// Returns whether the key was removed entirely.
@@ -248,18 +252,28 @@ impl GcMarker {
     /// Returns `state` without the retired dots, or `None` if it has none or still holds one of them as a
     /// live version.
     pub(crate) fn shortened(&self, state: &KeyState) -> Option<KeyState> {
-        if state.kind() != Kind::Lattice {
-            return state.departed(&self.in_force()?.departure);
-        }
-        let mut short = None;
-        for retirement in self.all_in_force() {
-            let long = short.as_ref().unwrap_or(state);
-            short = long.departed(&retirement.departure).or(short);
+        let KeyState::Lattice(long) = state else { return state.departed(&self.in_force()?.departure) };
+        self.all_in_force().next()?;
+        let removed = long.removed_with_retired();
+        let deleted = self.widened(&removed).unwrap_or_else(|| removed.clone());
+        let mut short = long.removing(&deleted.minus(&removed));
+        let mut protected = DotSet::new();
+        for Retirement { departure, .. } in self.all_in_force().map(Arc::as_ref) {
+            short = short.departed(departure);
+            if !departure.checkpoint.within(&deleted) {
+                protected.join(&departure.protected);
+            }
         }
         // One retirement may count its checkpoint as removed, and another may retire that checkpoint's actor.
-        // Members may learn of the two in either order.
-        let Some(KeyState::Lattice(short)) = short else { return None };
-        Some(KeyState::Lattice(short.forgetting(&self.retired()))).filter(|short| short != state)
+        let retired = self.retired();
+        short = short.forgetting(&retired);
+        // Later deletes may see the rest of what a checkpoint protects. Before protocol 9, no state has attempts.
+        let partial = deleted.intersection(&protected).intersection(&retired);
+        if !partial.is_empty() && !long.attempts().is_empty() {
+            // The writes may have expired, so the entries claim the latest possible time.
+            short.remember_unreceived(&partial, Millis(u64::MAX));
+        }
+        (short != *long).then_some(KeyState::Lattice(short))
     }
 
     /// Like [`GcMarker::shortened`], for an incoming state. Also drops what was checkpointed, which may leave

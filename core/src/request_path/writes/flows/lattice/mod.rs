@@ -134,10 +134,17 @@ pub(super) fn commit(
         _ => {
             // Deleting only unvalidated or quarantined operands does not reset the rest.
             let reset = delete_wins && !fragments.is_of_unjoined(&seen);
-            let widened = issuer.gc_markers.widened(&write.target.storage_key, &seen);
-            fragments.delete(widened.as_ref().unwrap_or(&seen), dot, previous, stamp, reset);
+            let deleted = DotSet::union([&seen, &fragments.removed_with_retired()].into_iter());
+            let mut covered = seen.clone();
+            if let Some(widened) = issuer.gc_markers.widened(&write.target.storage_key, &deleted) {
+                covered.join(&widened.minus(&deleted));
+            }
+            fragments.delete(&covered, dot, previous, stamp, reset);
             if keeps_marks(&issuer.cluster_view()) {
-                fragments.remember_unreceived(&seen.minus(&known), Millis(stamp.millis));
+                // A retirement preserves a partial delete only in a key that has a list of attempts.
+                let needs_list = fragments.attempts().is_empty() && !fragments.is_empty();
+                let unmarked = if needs_list { seen.clone() } else { seen.minus(&known) };
+                fragments.remember_unreceived(&unmarked, Millis(stamp.millis));
             }
             None
         }
