@@ -14,7 +14,7 @@
 use super::codec::{put_dot, read_dot};
 use super::fill::squeezed;
 use super::lineage::LINEAGE_SPANS_MAX;
-use super::{DotSet, FIRST_ATTEMPTS, KeyState, Kind, Lineage, Parent, Shown, Span, Stamp};
+use super::{DotSet, FIRST_ATTEMPTS, KeyState, Kind, Lineage, Parent, SeenMarks, Shown, Span, Stamp};
 use crate::base::id::{ActorId, Dot, KeyspaceId, Millis};
 use crate::base::wire::{Fields, Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -35,7 +35,8 @@ const FORMAT_OF_SECRET: u8 = 1;
 /// The format of tokens that name their signing key.
 const FORMAT: u8 = 2;
 const HAS_STAMP: u8 = 1;
-/// This flag and the two below it are set only in keyspaces that keep ancestors, since protocol 5.
+/// This flag and the two below it are set in keyspaces that keep ancestors, since protocol 5. A lattice's lineage
+/// holds its [`SeenMarks`].
 const HAS_LINEAGE: u8 = 2;
 const SHOWS_NOTHING: u8 = 4;
 const SHOWS_VALUE: u8 = 8;
@@ -59,6 +60,8 @@ pub struct Context {
     pub stamp: Option<Stamp>,
     /// In keyspaces that keep ancestors, what the client's next write descends from.
     pub parent: Option<Box<Parent>>,
+    /// In lattice keyspaces, the requests of the latest writes seen.
+    pub marks: SeenMarks,
     /// Whether the client saw only deletes and expired values. The dots cannot tell, because a value keeps its
     /// dot when it expires.
     pub saw_deleted: bool,
@@ -94,7 +97,11 @@ impl Context {
             _ => None,
         };
         let saw_deleted = !state.is_empty() && !state.is_live(now);
-        Context { parent, saw_deleted, ..Context::of(&seen, state) }
+        let marks = match state {
+            KeyState::Lattice(fragments) => fragments.seen_marks(&seen, None, now),
+            _ => SeenMarks::default(),
+        };
+        Context { parent, marks, saw_deleted, ..Context::of(&seen, state) }
     }
 
     /// Returns whether a token identifies one value, which a put may then send as its base. The token is not
@@ -303,7 +310,9 @@ impl SigningKey {
         context: &Context,
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
-        let (stamp, parent) = (context.stamp, context.parent.as_deref());
+        let marks =
+            context.marks.to_lineage(&context.seen).map(|lineage| Parent { lineage, shown: Shown::Unknown });
+        let (stamp, parent) = (context.stamp, context.parent.as_deref().or(marks.as_ref()));
         let (begin, SigningKey { id, secret }) = (tokens.len(), self);
         tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
         if *id != 0 {
@@ -384,7 +393,7 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     let flags = reader.u8("context flags")?;
     let seen = read_dots(&mut reader)?;
     let stamp = if flags & HAS_STAMP != 0 { Some(read_stamp(&mut reader)?) } else { None };
-    let lineage = if flags & HAS_LINEAGE != 0 { Some(Lineage::read(&mut reader)?) } else { None };
+    let mut lineage = if flags & HAS_LINEAGE != 0 { Some(Lineage::read(&mut reader)?) } else { None };
     let shown = match flags & (SHOWS_NOTHING | SHOWS_VALUE) {
         0 => Shown::Unknown,
         SHOWS_NOTHING => Shown::Nothing,
@@ -392,12 +401,14 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     };
     let requires = if flags & REQUIRES != 0 { Some(read_dot(&mut reader)?) } else { None };
     reader.end("context")?;
+    let marks = SeenMarks::take(&mut lineage, &seen)?;
     let parent = lineage.map(|lineage| Box::new(Parent { lineage, shown }));
     let merges_at_write = flags & MERGES_AT_WRITE != 0;
     Ok(Context {
         seen,
         stamp,
         parent,
+        marks,
         saw_deleted: flags & SAW_DELETED != 0,
         requires,
         merges_at_write,

@@ -48,7 +48,7 @@ pub use edits::{EDITS_MAX, EditId};
 pub(crate) use fill::{filled, squeezed};
 pub use first_attempts::FIRST_ATTEMPTS;
 pub(crate) use first_attempts::rank_of_retry;
-pub use fragments::{Fragment, FragmentValue, Fragments};
+pub use fragments::{Fragment, FragmentValue, Fragments, SeenMarks};
 pub use lineage::{Era, Lineage, Parent, Shown};
 pub use mark::RequestMark;
 pub use past::{Ancestor, Ancestry, Past, Pin, StoredEdit};

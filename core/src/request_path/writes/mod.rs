@@ -48,7 +48,7 @@ use crate::model::quorum::Need;
 use crate::model::recent::Recent;
 use crate::model::request::{Acks, Level, Problem, QueryAnswer, Request, WriteMerge};
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet, EditId, KeyState, Parent, RequestMark, Siblings};
+use crate::model::version::{Context, DotSet, EditId, KeyState, Parent, RequestMark, SeenMarks, Siblings};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::attempt::{Attempt, Found};
 use crate::request_path::origin::Origin;
@@ -160,6 +160,8 @@ struct AppliedWrite {
     seen: DotSet,
     /// What the client's next write descends from, if the keyspace keeps ancestors.
     parent: Option<Box<Parent>>,
+    /// The requests of the latest writes in `seen`, if the key is a lattice.
+    marks: SeenMarks,
     /// Set if the write's version differs from what the client sent. Its next put requires this write.
     requires: Option<Dot>,
     siblings: u32,
@@ -167,7 +169,14 @@ struct AppliedWrite {
 
 impl AppliedWrite {
     fn new(issued: Issued, seen: DotSet, siblings: usize) -> AppliedWrite {
-        AppliedWrite { issued, seen, parent: None, requires: None, siblings: siblings as u32 }
+        AppliedWrite {
+            issued,
+            seen,
+            parent: None,
+            marks: SeenMarks::default(),
+            requires: None,
+            siblings: siblings as u32,
+        }
     }
 }
 

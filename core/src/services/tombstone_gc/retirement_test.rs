@@ -128,7 +128,7 @@ fn a_key_of_a_node_in_a_crash_loop_names_few_actors_and_keeps_every_operation() 
     assert!(states.iter().all(|state| state == &states[0]), "{states:?}");
     assert!(named_actors(&cluster).iter().all(|actors| *actors <= 4), "{:?}", named_actors(&cluster));
     let context = cluster.get(0, Level::All).context;
-    assert!(context.len() < 100, "{} bytes of context", context.len());
+    assert!(context.len() < 128, "{} bytes of context", context.len());
 }
 
 #[test]

@@ -119,6 +119,7 @@ impl Fragments {
         self.attempts.dedup_by(|later, earlier| {
             if (later.dot, later.request) == (earlier.dot, earlier.request) {
                 earlier.is_retry |= later.is_retry;
+                earlier.missed_read_quorum |= later.missed_read_quorum;
                 earlier.expires_at = if earlier.is_unreceived() {
                     // The earlier delete came before more expiries.
                     earlier.expires_at.min(later.expires_at)

@@ -16,8 +16,10 @@
 
 mod attempts;
 mod expiry;
+mod seen_marks;
 
 pub use attempts::{LATEST_WRITES_MAX, RETRIES_MAX, StoredAttempt};
+pub use seen_marks::SeenMarks;
 
 use super::antichain::within_another;
 use super::expiry::later_expiry;

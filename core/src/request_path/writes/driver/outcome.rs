@@ -215,7 +215,8 @@ impl Write {
         let stamp = is_register.then_some(applied_write.issued.stamp);
         let saw_deleted = matches!(self.request, Some(Request { operation: Operation::Delete { .. }, .. }));
         let (parent, requires) = (applied_write.parent.clone(), applied_write.requires);
-        let context = Context { seen, stamp, parent, saw_deleted, requires, ..Context::default() };
+        let marks = applied_write.marks.clone();
+        let context = Context { seen, stamp, parent, marks, saw_deleted, requires, ..Context::default() };
         cluster_view.context_token(&self.target, &context)
     }
 

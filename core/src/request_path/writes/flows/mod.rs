@@ -194,7 +194,8 @@ impl Flow {
         match self {
             Flow::Plain => plain::prepare_reply(cx, state, applied_write),
             Flow::Document(document) => document.prepare_reply(cx, state, applied_write),
-            Flow::Register | Flow::Lattice(_) => {}
+            Flow::Lattice(_) => lattice::prepare_reply(cx, state, applied_write),
+            Flow::Register => {}
         }
     }
 }

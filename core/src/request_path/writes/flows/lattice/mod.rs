@@ -140,11 +140,13 @@ pub(super) fn commit(
                 covered.join(&widened.minus(&deleted));
             }
             fragments.delete(&covered, dot, previous, stamp, reset);
-            if keeps_marks(&issuer.cluster_view()) {
+            if keeps_marks(&issuer.cluster_view())
+                && let Some(context) = &write.context
+            {
                 // A retirement preserves a partial delete only in a key that has a list of attempts.
                 let needs_list = fragments.attempts().is_empty() && !fragments.is_empty();
                 let unmarked = if needs_list { seen.clone() } else { seen.minus(&known) };
-                fragments.remember_unreceived(&unmarked, Millis(stamp.millis));
+                fragments.remember_deleted(&unmarked, &context.marks, Millis(stamp.millis));
             }
             None
         }
@@ -158,6 +160,13 @@ pub(super) fn commit(
 fn keeps_marks(cluster_view: &ClusterView) -> bool {
     cluster_view.metadata_service.catalog().protocol() >= Protocol::V9
         && !mutant!(cluster_view.config, LatticeKeepsNoMarks)
+}
+
+/// Adds request marks to the reply's context.
+pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &mut AppliedWrite) {
+    let KeyState::Lattice(fragments) = state else { unreachable!("a keyspace has one kind") };
+    let earlier = cx.write.context.as_ref().map(|context| &context.marks);
+    applied_write.marks = fragments.seen_marks(&applied_write.seen, earlier, cx.wall());
 }
 
 /// Completes the reply to a retry whose earlier attempt is in the draft.

@@ -149,6 +149,27 @@ fn a_returning_node_deletes_its_own_attempt() {
 }
 
 #[test]
+fn an_isolated_node_deletes_its_own_attempt() {
+    for write in [put, add] {
+        for later_writes in [0, LATEST_WRITES_MAX] {
+            let (mut cluster, [first, second, _], _) = cluster();
+            abandon(&mut cluster, first, write(1));
+            let mut context = retry(&mut cluster, second, write(1)).context;
+            for number in 0..later_writes {
+                wrote(attempt(&mut cluster, second, put(3 + number)));
+                context = cluster.get(second, Level::One).context;
+            }
+            assert!(context.len() < 300, "{} bytes", context.len());
+            for operation in [delete(context), write(2)] {
+                let alone = Request { level: Level::One, ..request(&cluster, operation) };
+                wrote(finish(&mut cluster, first, alone));
+            }
+            assert_eq!(healed(&mut cluster), ["w2"]);
+        }
+    }
+}
+
+#[test]
 fn an_abandoned_retry_stays_deleted() {
     let (mut cluster, [first, second, _], _) = cluster();
     cluster.blocked_links.insert((first, second));
