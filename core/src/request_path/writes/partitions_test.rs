@@ -121,6 +121,23 @@ fn put_after_a_repeated_delete_is_joined() {
 }
 
 #[test]
+fn retry_of_a_collected_delete_has_its_lineage() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    let create = scene.put("id=1", Basis::Blind, None, None);
+    let basis = Basis::Context(scene.send(0, &create));
+    let delete = Operation::Delete { basis, request_id: scene.request_id() };
+    let first = scene.send(0, &delete);
+    scene.await_collection();
+    let repeated = scene.attempt(0, &delete, Some(20_000));
+    let metadata_service = scene.cluster.nodes[0].cluster_view().metadata_service;
+    let keyspace = metadata_service.by_name("k").unwrap().id;
+    let [first, repeated] = [first, repeated]
+        .map(|token| metadata_service.token_signer().open(keyspace, &scene.cluster.key, &token).unwrap());
+    assert!(first.parent.is_some());
+    assert_eq!(repeated.parent, first.parent);
+}
+
+#[test]
 fn creations_after_a_repeated_delete_are_joined() {
     check(merge_at_write(), "ada=1 ben=1", &[], |scene, [a, b, _]| {
         scene.split_at("id=1");
