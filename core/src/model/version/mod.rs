@@ -51,6 +51,7 @@ pub(crate) use first_attempts::rank_of_retry;
 pub use fragments::{Fragment, FragmentValue, Fragments, SeenMarks};
 pub use lineage::{Era, Lineage, Parent, Shown};
 pub use mark::RequestMark;
+pub(crate) use original::is_document_missing;
 pub use past::{Ancestor, Ancestry, Past, Pin, StoredEdit};
 pub(crate) use past::{PAST_ENTRIES_MAX, delete_before_all};
 pub use register::Register;

@@ -8,7 +8,7 @@
 use super::{DotSet, Era, KeyState, Lineage, Past, Siblings, Stamp, Version};
 use crate::base::id::Dot;
 
-/// A document that versions descend from, and of which the state has no write.
+/// A document that versions descend from, and of which the state has no edit.
 pub(crate) struct MissingOriginal {
     pub(crate) writes: DotSet,
     /// A version of the document that may have replaced it.
@@ -22,6 +22,8 @@ impl Siblings {
             return None;
         }
         let received = self.received_by_versions();
+        let all =
+            Vec::from_iter(self.iter().chain(self.hidden()).map(|(dot, version)| Past::of(*dot, version)));
         let (mut edits, mut complete, mut writes) = (Vec::new(), Vec::new(), DotSet::new());
         // If the editor has changed nodes, only its earlier version keeps the original.
         let built_on = self.hidden().filter(|(hidden, version)| {
@@ -30,7 +32,7 @@ impl Siblings {
         });
         for (dot, version) in self.values().chain(built_on) {
             let past = Past::of(*dot, version);
-            let missing = original_of(version, &past, &received);
+            let missing = original_of(version, &past, &received, &all).minus(&received);
             if missing.is_empty() {
                 complete.push((*dot, past));
             } else {
@@ -76,13 +78,14 @@ impl KeyState {
     }
 }
 
-/// Returns the writes of the values that a version builds on, and of which no write has been `received`.
-fn original_of(version: &Version, past: &Past, received: &DotSet) -> DotSet {
+/// Returns the writes of the values that a version builds on, and whose document is missing from `all` versions.
+fn original_of(version: &Version, past: &Past, received: &DotSet, all: &[Past]) -> DotSet {
     let Some(unreceived) = version.unreceived() else { return DotSet::new() };
     let own = &past.ancestors()[0].lineage;
     if let Some(Era::Submitted { merge, .. }) = own.era
         && unreceived.contains(merge)
-        && unreceived.intersection(received).is_empty()
+        && !received.contains(merge)
+        && is_document_missing(unreceived, received, all)
     {
         // The editor's base can list other writes too, and replay finds it only if the successor has them all.
         let mut original = own.dots.intersection(unreceived);
@@ -100,7 +103,7 @@ fn original_of(version: &Version, past: &Past, received: &DotSet) -> DotSet {
         {
             lineage.dots = lineage.dots.minus(&DotSet::single(dot, edit.previous));
         }
-        if is_apart_from(&lineage, received) {
+        if lineage.era.is_none() && is_document_missing(&lineage.dots, received, all) {
             original.join(&lineage.dots);
         }
     }
@@ -115,10 +118,16 @@ fn may_succeed(other: &Past, edit: &Past) -> bool {
         other.edits.iter().next().is_none_or(|creation| creation.at < first.at)
             || other.edits.may_have_evicted(first.at)
     });
-    is_apart_from(&other.ancestors()[0].lineage, &lineage.dots) && (is_older || lineage.follows_merge())
+    other.ancestors()[0].lineage.era.is_none()
+        && !other.may_contain(&lineage.dots)
+        && (is_older || lineage.follows_merge())
 }
 
-/// Returns whether a value descends from none of these writes.
-fn is_apart_from(lineage: &Lineage, writes: &DotSet) -> bool {
-    lineage.era.is_none() && lineage.dots.intersection(writes).is_empty()
+/// Returns whether some of a document's `writes` have not been `received`, and the others add nothing to these versions.
+pub(crate) fn is_document_missing(writes: &DotSet, received: &DotSet, versions: &[Past]) -> bool {
+    if writes.within(received) {
+        return false;
+    }
+    let shared = writes.intersection(received);
+    !versions.iter().any(|version| version.may_contain(&shared))
 }

@@ -12,7 +12,7 @@
 
 use super::codec::{put_dot, put_stamp, read_dot};
 use super::context::read_stamp;
-use super::{EditId, Edits, Lineage, Requests, Stamp, Version};
+use super::{DotSet, EDITS_MAX, EditId, Edits, Lineage, Requests, Stamp, Version};
 use crate::base::delta;
 use crate::base::id::{Dot, Millis};
 use crate::base::limits::VALUE_BYTES_MAX;
@@ -160,6 +160,21 @@ impl Past {
     /// Returns the lineage of the delete after which the document was created, if there was one.
     pub(crate) fn deleted(&self) -> Option<&Lineage> {
         Some(&self.ancestors[delete_before_all(self.ancestors.iter())?].lineage)
+    }
+
+    /// Returns whether the value may owe some of its content to these writes. Its lineage alone cannot tell, because
+    /// that also has deletes, and the documents that they removed.
+    pub(crate) fn may_contain(&self, writes: &DotSet) -> bool {
+        let own = &self.ancestors[0];
+        let mut shared = own.lineage.dots.intersection(writes);
+        if let Some(deleted) = self.deleted() {
+            shared = shared.minus(&deleted.dots);
+        }
+        if !own.has_value || shared.is_empty() {
+            return false;
+        }
+        self.edits.iter().any(|edit| shared.contains(edit.dot))
+            || matches!(self.edits.iter().count(), 0 | EDITS_MAX)
     }
 
     /// If the document was created after a delete, makes its lineages begin there, as if the key had been new.

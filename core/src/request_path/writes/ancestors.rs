@@ -23,7 +23,7 @@ use crate::model::catalog::Protocol;
 use crate::model::version::{
     Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Era, FIRST_ATTEMPTS, Lineage,
     PAST_ENTRIES_MAX, Parent, Past, Pin, REQUESTS_MAX, RequestMark, Requests, Shown, Siblings, StoredEdit,
-    StoredRequest, Version, delete_before_all,
+    StoredRequest, Version, delete_before_all, is_document_missing,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
@@ -82,8 +82,10 @@ impl Write {
         let defers_era = self.target.entry.settings.merge_at_write
             && !(lineage.is_long() && self.is_sole_writer(ctx, cluster_view, siblings, issued))
             && !mutant!(ctx, EraDuringPartition);
-        let requests = lists_requests(cluster_view)
-            .then(|| Requests { defers_era, ..self.requests(ctx, cluster_view, siblings, &read, request) });
+        let requests = lists_requests(cluster_view).then(|| Requests {
+            defers_era,
+            ..self.requests(ctx, cluster_view, siblings, &pasts, &read, request)
+        });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
         }
@@ -195,6 +197,7 @@ impl Write {
         ctx: &StepContext,
         cluster_view: &ClusterView,
         siblings: &Siblings,
+        pasts: &[Past],
         read: &Lineage,
         own: Option<StoredRequest>,
     ) -> Requests {
@@ -211,7 +214,7 @@ impl Write {
         let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
         let limit = if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 };
         Requests {
-            unreceived: self.unreceived(ctx, cluster_view, siblings, read),
+            unreceived: self.unreceived(ctx, cluster_view, siblings, pasts, read),
             ..Requests::join(&lists, limit)
         }
     }
@@ -222,6 +225,7 @@ impl Write {
         ctx: &StepContext,
         cluster_view: &ClusterView,
         siblings: &Siblings,
+        pasts: &[Past],
         read: &Lineage,
     ) -> DotSet {
         // What earlier versions still lack after so long was lost or collected, and must not be awaited forever.
@@ -235,25 +239,34 @@ impl Write {
         if self.target.entry.settings.merge_at_write
             && !matches!(self.change, Change::Put { receipt: Some(_), .. })
         {
-            unreceived.join(&self.unknown_original(siblings, read, is_healed));
+            unreceived.join(&self.unknown_original(siblings, pasts, read, is_healed));
         }
         unreceived
     }
 
     /// Returns the writes of the client's document that may have been deleted (see `model::version::original`). The
     /// key's context can cover those although no version has them, so it does not count here.
-    fn unknown_original(&self, siblings: &Siblings, read: &Lineage, is_healed: bool) -> DotSet {
+    fn unknown_original(
+        &self,
+        siblings: &Siblings,
+        pasts: &[Past],
+        read: &Lineage,
+        is_healed: bool,
+    ) -> DotSet {
         let mut original = read.dots.clone();
         if let Some(Era::Submitted { merge, .. }) = read.era {
-            original.join(&self.seen().without(&[FIRST_ATTEMPTS]));
             original.join(&DotSet::only(merge));
         }
         let mut received = siblings.received_by_versions();
         if let Some(inputs) = &self.inputs {
             received.join(&inputs.received_by_versions());
         }
-        if original.intersection(&received).is_empty() {
-            return original;
+        // An editor's lineage does not list the writes from before its merge.
+        if read.follows_merge() && !original.within(&received) {
+            original.join(&self.seen().without(&[FIRST_ATTEMPTS]));
+        }
+        if is_document_missing(&original, &received, pasts) {
+            return original.minus(&received);
         }
         // Beside a successor, only a write-back may give them up, because it has to leave their content out.
         if is_healed && !siblings.awaits_original() {
@@ -261,8 +274,11 @@ impl Write {
         }
         let earlier = siblings.iter().filter(|(dot, _)| read.dots.contains(*dot));
         let inherited = DotSet::union(earlier.filter_map(|(_, version)| version.unreceived()));
-        // Any one of them shows that the document exists.
-        if inherited.intersection(&received).is_empty() { inherited } else { DotSet::new() }
+        if is_document_missing(&inherited, &received, pasts) {
+            inherited.minus(&received)
+        } else {
+            DotSet::new()
+        }
     }
 
     /// Returns whether all nodes that may hold the key have been reachable for long enough to have exchanged their

@@ -5,7 +5,7 @@
 
 use super::{FlowContext, Read, Write};
 use crate::model::quorum::{Count, Scope};
-use crate::model::version::{Lineage, Shown, Siblings};
+use crate::model::version::{Lineage, Past, Shown, Siblings};
 
 /// Widens a read so that it looks for the client's writes on all nodes that can be reached.
 pub(super) fn read_everywhere(cx: &FlowContext, read: Read) -> Read {
@@ -14,14 +14,32 @@ pub(super) fn read_everywhere(cx: &FlowContext, read: Read) -> Read {
 }
 
 impl Write {
-    /// Returns whether the client has read writes, and these versions descend from none of them.
+    /// Returns whether the client has read writes that these versions lack, and shares no content with them.
     pub(super) fn is_unrelated_to(&self, siblings: &Siblings) -> bool {
         let (Some(context), Some(parent)) = (&self.context, self.parent()) else { return false };
         let (mut read, current) = (parent.lineage.dots.clone(), Lineage::of_siblings(siblings));
         if parent.lineage.era.is_some() {
             read.join(&context.required());
         }
-        !read.is_empty() && current.era.is_none() && read.minus(&current.dots) == read
+        if read.within(&current.dots) || parent.lineage.within(&current) {
+            return false;
+        }
+        if current.era.is_some() && current.era != parent.lineage.era {
+            return false;
+        }
+        siblings.values().all(|(dot, version)| {
+            let past = Past::of(*dot, version);
+            // A version has no edit ids of the writes that its coordinator lacked.
+            let mut unreceived = version.unreceived().cloned().unwrap_or_default();
+            for delete in past.ancestors().iter().filter(|kept| !kept.has_value) {
+                unreceived = unreceived.minus(&delete.lineage.dots);
+            }
+            let shares_unreceived = !unreceived.intersection(&read).intersection(&current.dots).is_empty();
+            // A shared era is shared content, unless a delete followed it.
+            (current.era.is_none() || past.deleted().is_some())
+                && !past.may_contain(&read)
+                && !shares_unreceived
+        })
     }
 
     /// Continues as if the client's value had been merged into the new document. Only the put's own change is then
