@@ -395,7 +395,7 @@ impl<'a> Replay<'a> {
 }
 
 /// Returns whether `added` is only the edit that `ancestor` itself stored.
-fn is_own_edit(ancestor: &Ancestor, added: &DotSet) -> bool {
+pub(super) fn is_own_edit(ancestor: &Ancestor, added: &DotSet) -> bool {
     let (Some(dot), Some(edit)) = (ancestor.dot, ancestor.edit) else { return false };
     edit.previous < dot.counter && added.within(&DotSet::single(dot, edit.previous))
 }

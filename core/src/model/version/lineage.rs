@@ -82,11 +82,27 @@ impl Lineage {
         if all.iter().any(is_awaiting) && Lineage::union(all.clone()).dots.is_empty() {
             let values = siblings.visible().filter(|(_, version)| version.content.value().is_some());
             let shown = Vec::from_iter(values.map(lineage_of));
-            if !shown.is_empty() {
+            if shown.is_empty() {
+                // No value depends on the other eras, so the next document can continue this one.
+                let era = all.iter().find(|one| is_awaiting(one)).and_then(|one| one.era);
+                all.iter_mut().for_each(|one| one.era = era);
+            } else {
                 all = shown;
             }
         }
-        Lineage::union(all).for_client(siblings.iter().any(|(_, version)| version.defers_era()))
+        let defers_era = siblings.iter().any(|(_, version)| version.defers_era());
+        if defers_era && let Some(era) = all.iter().find_map(Lineage::hashed_era) {
+            // A lineage without an era lists all its writes, so they can be added to any era.
+            for one in &mut all {
+                one.era.get_or_insert(era);
+            }
+        }
+        Lineage::union(all).for_client(defers_era)
+    }
+
+    /// Returns the era, if it is a hash.
+    pub(crate) fn hashed_era(&self) -> Option<Era> {
+        self.era.filter(|era| matches!(era, Era::Hash(_)))
     }
 
     /// Returns the lineage of a merge. Lineages of different eras begin a new one.
@@ -133,7 +149,9 @@ impl Lineage {
 
     /// Returns whether a value with this lineage is `other` or one of its ancestors.
     pub(crate) fn within(&self, other: &Lineage) -> bool {
-        (self.era == other.era || self.starts_within(&other.dots)) && self.dots.within(&other.dots)
+        let may_have_joined = self.era.is_none() && !self.dots.is_empty() && other.hashed_era().is_some();
+        (self.era == other.era || self.starts_within(&other.dots) || may_have_joined)
+            && self.dots.within(&other.dots)
     }
 
     /// Returns those of `all` that lie within this lineage, and within no other such one, by their index.

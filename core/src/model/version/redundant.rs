@@ -92,7 +92,8 @@ impl Candidate<'_> {
         for write in self.version.requests().filter(|write| is_duplicate(write.mark)) {
             rest.dots = rest.dots.minus(&write.span());
         }
-        rest.within(&Lineage::union(others.iter().map(|other| other.lineage.clone()).collect()))
+        rest == Lineage::default()
+            || rest.within(&Lineage::union(others.iter().map(|other| other.lineage.clone()).collect()))
     }
 }
 
