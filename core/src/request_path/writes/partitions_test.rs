@@ -573,6 +573,78 @@ fn a_new_era_waits_until_the_partition_heals() {
 }
 
 #[test]
+fn blind_put_joins_an_era() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    let era = |scene: &Scene| {
+        let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
+        Lineage::of_siblings(&siblings).era
+    };
+    scene.split_at("id=1");
+    // Each crash adds an actor to the lineage.
+    for number in 1..=70 {
+        scene.cluster.crash(0, true);
+        scene.cluster.boot(0);
+        scene.set_links(false);
+        scene.cluster.run_for(3_000);
+        scene.update(0, &format!("n={number}"));
+    }
+    scene.heal();
+    scene.cluster.run_for(61_000);
+    scene.count(0, "n", 20);
+    let before = era(scene);
+    assert!(before.is_some());
+
+    scene.set_links(false);
+    let blind = scene.put("milk=1 tea=1", Basis::Blind, None, None);
+    scene.send(0, &blind);
+    scene.retry(2, &blind);
+    assert_eq!(scene.read(0).document, "id=1 milk=1 n=20 tea=1");
+    scene.update(0, "tea=");
+    scene.update(1, "ben=1");
+    assert_eq!(scene.heal(), "ben=1 id=1 milk=1 n=20");
+    assert_eq!(era(scene), before);
+}
+
+#[test]
+fn concurrent_deletes_begin_no_era() {
+    check(merge_at_write(), "a=1 cy=1 id=1 new=1 x=1 y=1", &[], |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        scene.update(a, "cy=1");
+        scene.save(a, &mut ada, "a=1");
+        scene.delete(b);
+        let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
+        scene.send(b, &delete);
+        scene.update(b, "new=1");
+        scene.deliver(b, a);
+        scene.update(a, "x=1");
+        scene.update(b, "y=1");
+    });
+}
+
+#[test]
+fn shared_delete_copies_nothing_into_a_successor() {
+    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
+    for is_cut_off in [false, true] {
+        check(settings.clone(), "note=1 title=new", &[], |scene, [a, b, _]| {
+            scene.update(a, "id=1");
+            scene.delete(a);
+            let mut ben = scene.read(a);
+            scene.update(a, "item=old title=old");
+            let mut ada = scene.read(a);
+            scene.delete(b);
+            scene.await_collection();
+            if is_cut_off {
+                scene.cut_off(a);
+            }
+            scene.save(b, &mut ben, "title=new");
+            scene.save(a, &mut ada, "note=1");
+            scene.heal();
+            scene.cluster.run_for(5_000);
+        });
+    }
+}
+
+#[test]
 fn editor_outlives_a_deleted_merge() {
     check(merge_at_write(), "b=1 ben=1 id=1", &[], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
