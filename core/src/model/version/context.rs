@@ -14,7 +14,10 @@
 use super::codec::{put_dot, read_dot};
 use super::fill::squeezed;
 use super::lineage::LINEAGE_SPANS_MAX;
-use super::{DotSet, FIRST_ATTEMPTS, KeyState, Kind, Lineage, Parent, SeenMarks, Shown, Span, Stamp};
+use super::seen_requests::SEEN_REQUESTS_MAX;
+use super::{
+    DotSet, FIRST_ATTEMPTS, KeyState, Kind, Lineage, Parent, SeenMarks, SeenRequests, Shown, Span, Stamp,
+};
 use crate::base::id::{ActorId, Dot, KeyspaceId, Millis};
 use crate::base::wire::{Fields, Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -29,7 +32,8 @@ pub const SPANS_ALERT: usize = 32;
 /// An actor and two varints.
 const SPAN_BYTES_MAX: usize = 8 + 10 + 10;
 /// The rest of a token has less than 150 bytes.
-const _: () = assert!((SPANS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 150 <= CONTEXT_BYTES_MAX);
+const _: () =
+    assert!((SPANS_MAX + SEEN_REQUESTS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 150 <= CONTEXT_BYTES_MAX);
 /// The format of tokens signed with the key derived from the cluster secret.
 const FORMAT_OF_SECRET: u8 = 1;
 /// The format of tokens that name their signing key.
@@ -60,6 +64,8 @@ pub struct Context {
     pub stamp: Option<Stamp>,
     /// In keyspaces that keep ancestors, what the client's next write descends from.
     pub parent: Option<Box<Parent>>,
+    /// The requests of the newest writes in the lineage of `parent`.
+    pub requests: SeenRequests,
     /// In lattice keyspaces, the requests of the latest writes seen.
     pub marks: SeenMarks,
     /// Whether the client saw only deletes and expired values. The dots cannot tell, because a value keeps its
@@ -101,7 +107,8 @@ impl Context {
             KeyState::Lattice(fragments) => fragments.seen_marks(&seen, None, now),
             _ => SeenMarks::default(),
         };
-        Context { parent, marks, saw_deleted, ..Context::of(&seen, state) }
+        let requests = state.seen_requests(parent.as_deref());
+        Context { parent, requests, marks, saw_deleted, ..Context::of(&seen, state) }
     }
 
     /// Returns whether a token identifies one value, which a put may then send as its base. The token is not
@@ -204,7 +211,13 @@ impl TokenSigner {
     pub fn sign(&self, keyspace: KeyspaceId, key: &[u8], context: &Context) -> Bytes {
         assert!(context.seen.spans().len() <= SPANS_MAX, "every issued token must be accepted back");
         let mut token = BytesMut::with_capacity(3 + context.seen.spans().len() * 14 + 12 + MAC_BYTES);
-        self.key().append_with(&mut token, (keyspace, key), context, |token| put_dots(token, &context.seen));
+        self.key().append_with(&mut token, (keyspace, key), context, |token| {
+            if context.requests.is_empty() {
+                put_dots(token, &context.seen);
+            } else {
+                put_dots(token, &context.requests.added_to(&context.seen));
+            }
+        });
         token.freeze()
     }
 
@@ -391,7 +404,8 @@ fn read_key_id(reader: &mut Reader) -> Result<u64, Malformed> {
 /// Reads the part of a token that follows the key id.
 fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     let flags = reader.u8("context flags")?;
-    let seen = read_dots(&mut reader)?;
+    let mut seen = read_dots(&mut reader)?;
+    let requests = SeenRequests::take(&mut seen);
     let stamp = if flags & HAS_STAMP != 0 { Some(read_stamp(&mut reader)?) } else { None };
     let mut lineage = if flags & HAS_LINEAGE != 0 { Some(Lineage::read(&mut reader)?) } else { None };
     let shown = match flags & (SHOWS_NOTHING | SHOWS_VALUE) {
@@ -408,6 +422,7 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         seen,
         stamp,
         parent,
+        requests,
         marks,
         saw_deleted: flags & SAW_DELETED != 0,
         requires,

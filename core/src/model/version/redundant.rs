@@ -8,7 +8,7 @@
 //! result would depend on the order of merges. It stays until a write replaces it. Everything that interprets a state
 //! uses [`Siblings::visible`] instead. See `docs/decisions/ancestors.md`.
 
-use super::{Lineage, RequestMark, Siblings, Version};
+use super::{Lineage, RequestMark, SeenRequests, Siblings, Version};
 use crate::base::id::Dot;
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ impl Siblings {
         redundant.extend(remove(&mut remaining, |candidate, others| {
             candidate.adds_only(others, |mark| self.seen().contains(mark.dot()))
         }));
-        if remaining.len() > 1 && self.repeats_request_of(&remaining) {
+        let has_unreceived = remaining.iter().any(|candidate| !candidate.unreceived.is_empty());
+        if remaining.len() > 1 && (has_unreceived || self.repeats_request_of(&remaining)) {
             redundant.extend(remove(&mut remaining, |candidate, others| {
                 candidate.adds_only(others, |mark| self.has_attempt_in(others, mark))
             }));
@@ -48,6 +49,7 @@ impl Siblings {
     fn has_attempt_in(&self, versions: &[Candidate], mark: RequestMark) -> bool {
         let mut attempts = self.requests().filter(|write| write.mark.request() == mark.request());
         attempts.any(|attempt| versions.iter().any(|version| version.lineage.dots.contains(attempt.dot)))
+            || versions.iter().any(|version| version.unreceived.contains(mark))
     }
 
     /// Returns whether the request of some candidate is listed more than once. This saves comparing all pairs of lists.
@@ -76,11 +78,17 @@ struct Candidate<'a> {
     dot: Dot,
     version: &'a Version,
     lineage: Lineage,
+    unreceived: SeenRequests,
 }
 
 impl Candidate<'_> {
     fn of((dot, version): &(Dot, Version)) -> Candidate<'_> {
-        Candidate { dot: *dot, version, lineage: Lineage::of_version(*dot, version) }
+        Candidate {
+            dot: *dot,
+            version,
+            lineage: Lineage::of_version(*dot, version),
+            unreceived: version.unreceived_requests(),
+        }
     }
 
     /// Returns whether the version is a duplicate attempt, and so are all its other writes that `others` lack.

@@ -2,12 +2,13 @@
 //!
 //! ```text
 //!   per write, newest first:  0, or 1 and its actor if that changes │ counter │ length of its span │ mark, 16 B
+//!   if the client named requests of unreceived writes:  0, 0, 0 │ per request: its hash, 8 B
 //! ```
 //!
 //! The list is in the record's head, because counts, scans and garbage collection read no more. Unlike the list of
 //! edits, it therefore is short, and a delete has one too.
 
-use super::{DotSet, RequestMark, Siblings, Version};
+use super::{DotSet, RequestMark, SeenRequests, Siblings, Version};
 use crate::base::id::{ActorId, Dot};
 use crate::base::wire::{Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -16,6 +17,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 pub(crate) const REQUESTS_MAX: usize = 64;
 /// The usual size of an encoded write.
 const REQUEST_BYTES: usize = 24;
+/// Ends the writes of a list. It reads as a write with an empty span, so a node that expects nothing more stops here.
+const END_OF_WRITES: [u8; 3] = [0; 3];
 
 /// A write, and the attempt that it stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,20 +78,49 @@ impl Requests {
     /// Returns the writes. It stops at a malformed one.
     fn iter(&self) -> impl Iterator<Item = StoredRequest> {
         let (mut rest, mut actor) = (&self.list[..], None);
-        std::iter::from_fn(move || {
-            if take_array(&mut rest)? != [0] {
-                actor = Some(ActorId(u64::from_be_bytes(take_array(&mut rest)?)));
-            }
-            let dot = Dot { actor: actor?, counter: take_varint(&mut rest)? };
-            let length = take_varint(&mut rest).filter(|length| (1..=dot.counter).contains(length))?;
-            Some(StoredRequest {
-                dot,
-                previous: dot.counter - length,
-                mark: RequestMark(take_array(&mut rest)?),
-            })
-        })
-        .take(REQUESTS_MAX)
+        std::iter::from_fn(move || take_write(&mut rest, &mut actor)).take(REQUESTS_MAX)
     }
+
+    /// Appends those of a context's requests that are not among the writes.
+    pub(crate) fn add_named(&mut self, mut named: SeenRequests) {
+        for write in self.iter() {
+            named.remove(write.mark);
+        }
+        if named.is_empty() {
+            return;
+        }
+        let mut list = BytesMut::from(&self.list[..]);
+        list.put_slice(&END_OF_WRITES);
+        for hash in named.hashes() {
+            list.put_u64(*hash);
+        }
+        self.list = list.freeze();
+    }
+
+    /// Returns the requests that follow the writes.
+    fn named(&self) -> SeenRequests {
+        let (mut rest, mut actor, mut named) = (&self.list[..], None, SeenRequests::default());
+        loop {
+            if let Some(mut hashes) = rest.strip_prefix(&END_OF_WRITES) {
+                named.add_all(std::iter::from_fn(|| take_array(&mut hashes).map(u64::from_be_bytes)));
+                return named;
+            }
+            if take_write(&mut rest, &mut actor).is_none() {
+                return named;
+            }
+        }
+    }
+}
+
+/// Decodes the next write of a list. `actor` is that of the write before it.
+#[inline]
+fn take_write(rest: &mut &[u8], actor: &mut Option<ActorId>) -> Option<StoredRequest> {
+    if take_array(rest)? != [0] {
+        *actor = Some(ActorId(u64::from_be_bytes(take_array(rest)?)));
+    }
+    let dot = Dot { actor: (*actor)?, counter: take_varint(rest)? };
+    let length = take_varint(rest).filter(|length| (1..=dot.counter).contains(length))?;
+    Some(StoredRequest { dot, previous: dot.counter - length, mark: RequestMark(take_array(rest)?) })
 }
 
 impl Version {
@@ -105,6 +137,12 @@ impl Version {
     /// Returns the writes that the version builds on and that its coordinator had not received, if there are any.
     pub(crate) fn unreceived(&self) -> Option<&DotSet> {
         Some(&self.ancestry.as_ref()?.requests.as_ref()?.unreceived).filter(|dots| !dots.is_empty())
+    }
+
+    /// Returns the requests that the client named, and that the version does not list with a write.
+    pub(super) fn unreceived_requests(&self) -> SeenRequests {
+        let requests = self.ancestry.as_ref().and_then(|ancestry| ancestry.requests.as_ref());
+        requests.filter(|it| !it.unreceived.is_empty()).map(Requests::named).unwrap_or_default()
     }
 
     /// Returns the newest writes of clients in the version's lineage, beginning with its own.

@@ -213,10 +213,16 @@ impl Write {
         }
         let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
         let limit = if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 };
-        Requests {
+        let mut requests = Requests {
             unreceived: self.unreceived(ctx, cluster_view, siblings, pasts, read),
             ..Requests::join(&lists, limit)
+        };
+        if !requests.unreceived.intersection(&read.dots).is_empty()
+            && let Some(context) = self.stored_context()
+        {
+            requests.add_named(context.requests.clone());
         }
+        requests
     }
 
     /// Returns the writes in the lineage `read` whose versions this node has not received.

@@ -48,7 +48,9 @@ use crate::model::quorum::Need;
 use crate::model::recent::Recent;
 use crate::model::request::{Acks, Level, Problem, QueryAnswer, Request, WriteMerge};
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet, EditId, KeyState, Parent, RequestMark, SeenMarks, Siblings};
+use crate::model::version::{
+    Context, DotSet, EditId, KeyState, Parent, RequestMark, SeenMarks, SeenRequests, Siblings,
+};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::attempt::{Attempt, Found};
 use crate::request_path::origin::Origin;
@@ -162,6 +164,8 @@ struct AppliedWrite {
     parent: Option<Box<Parent>>,
     /// The requests of the latest writes in `seen`, if the key is a lattice.
     marks: SeenMarks,
+    /// The requests of the newest writes in the lineage of `parent`.
+    requests: SeenRequests,
     /// Set if the write's version differs from what the client sent. Its next put requires this write.
     requires: Option<Dot>,
     siblings: u32,
@@ -174,6 +178,7 @@ impl AppliedWrite {
             seen,
             parent: None,
             marks: SeenMarks::default(),
+            requests: SeenRequests::default(),
             requires: None,
             siblings: siblings as u32,
         }

@@ -123,7 +123,7 @@ impl Write {
             let deletes = Context::of_state(found, pre_read.viewed_at, shown);
             // If the client has read the key, the new value descends from what it read.
             if !has_read {
-                context.parent = deletes.parent;
+                (context.parent, context.requests) = (deletes.parent, deletes.requests);
             } else if context.is_empty() {
                 context.parent = shown.map(|shown| Box::new(Parent { lineage: Lineage::default(), shown }));
             }

@@ -115,6 +115,7 @@ impl Writes {
         );
         let flow_context = &mut FlowContext { ctx, cluster_view, shared: &mut self.shared, op, write };
         preparing.flow.prepare_reply(flow_context, state, &mut applied_write);
+        applied_write.requests = state.seen_requests(applied_write.parent.as_deref());
         draft.unsent.push(op);
         self.end_flow(ctx, cluster_view, op, applied_write);
     }

@@ -215,8 +215,9 @@ impl Write {
         let stamp = is_register.then_some(applied_write.issued.stamp);
         let saw_deleted = matches!(self.request, Some(Request { operation: Operation::Delete { .. }, .. }));
         let (parent, requires) = (applied_write.parent.clone(), applied_write.requires);
-        let marks = applied_write.marks.clone();
-        let context = Context { seen, stamp, parent, marks, saw_deleted, requires, ..Context::default() };
+        let (marks, requests) = (applied_write.marks.clone(), applied_write.requests.clone());
+        let context =
+            Context { seen, stamp, parent, requests, marks, saw_deleted, requires, ..Context::default() };
         cluster_view.context_token(&self.target, &context)
     }
 
