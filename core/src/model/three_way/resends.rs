@@ -91,7 +91,9 @@ impl Resends {
 /// Returns whether a join must wait for writes that a client has built on, but that have not arrived. That is so if
 /// another version has a retried write, because any of them could be its other attempt.
 pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
-    if state.seen().first_attempts() == 0 {
+    if state.seen().first_attempts() == 0
+        && state.values().all(|(_, version)| version.unreceived_requests().is_empty())
+    {
         return false;
     }
     let received = state.received();
@@ -101,7 +103,12 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
         if awaited.is_empty() {
             continue;
         }
+        let named = version.unreceived_requests();
         let is_in_doubt = |write: StoredRequest| {
+            // A context names the request, but not which of the awaited writes is its copy.
+            if named.contains(write.mark) {
+                return true;
+            }
             state.seen().has_retry_of(write.mark)
                 && !lineage.dots.contains(write.dot)
                 && !version.requests().any(|own| own.mark.request() == write.mark.request())

@@ -81,10 +81,18 @@ impl Requests {
         std::iter::from_fn(move || take_write(&mut rest, &mut actor)).take(REQUESTS_MAX)
     }
 
-    /// Appends those of a context's requests that are not among the writes.
-    pub(crate) fn add_named(&mut self, mut named: SeenRequests) {
+    /// Appends those of a context's requests that are not among the writes. It also keeps those of the `earlier` versions,
+    /// because a write of such a request may be only its other attempt.
+    pub(crate) fn add_named<'a>(
+        &mut self,
+        mut named: SeenRequests,
+        earlier: impl Iterator<Item = &'a Version>,
+    ) {
         for write in self.iter() {
             named.remove(write.mark);
+        }
+        for version in earlier {
+            named.add_all(version.unreceived_requests().hashes().iter().copied());
         }
         if named.is_empty() {
             return;
@@ -139,8 +147,8 @@ impl Version {
         Some(&self.ancestry.as_ref()?.requests.as_ref()?.unreceived).filter(|dots| !dots.is_empty())
     }
 
-    /// Returns the requests that the client named, and that the version does not list with a write.
-    pub(super) fn unreceived_requests(&self) -> SeenRequests {
+    /// Returns the requests of the [`Version::unreceived`] writes, as far as clients have named them.
+    pub(crate) fn unreceived_requests(&self) -> SeenRequests {
         let requests = self.ancestry.as_ref().and_then(|ancestry| ancestry.requests.as_ref());
         requests.filter(|it| !it.unreceived.is_empty()).map(Requests::named).unwrap_or_default()
     }

@@ -41,11 +41,11 @@ impl SeenRequests {
         &self.0
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn contains(&self, mark: RequestMark) -> bool {
+    pub(crate) fn contains(&self, mark: RequestMark) -> bool {
         !self.is_empty() && self.0.contains(&hash(mark))
     }
 

@@ -220,7 +220,9 @@ impl Write {
         if !requests.unreceived.intersection(&read.dots).is_empty()
             && let Some(context) = self.stored_context()
         {
-            requests.add_named(context.requests.clone());
+            let versions = siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter()));
+            let earlier = versions.filter(|(dot, _)| read.dots.contains(*dot)).map(|(_, version)| version);
+            requests.add_named(context.requests.clone(), earlier);
         }
         requests
     }

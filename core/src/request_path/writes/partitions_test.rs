@@ -71,12 +71,75 @@ fn delete_covers_attempts_that_its_node_lacks() {
     for settings in [merge_at_write(), merge_at_read()] {
         for deleter in [1, 2] {
             check(settings.clone(), GONE, &[Mutant::ReplacesUnreceived], |scene, nodes| {
-                retry_elsewhere(scene, nodes, &["tea=1"]);
+                // These are more than a context names.
+                retry_elsewhere(
+                    scene,
+                    nodes,
+                    &["a=1", "b=1", "c=1", "d=1", "e=1", "f=1", "g=1", "h=1", "i=1"],
+                );
                 let basis = Basis::Context(scene.read(nodes[0]).context);
                 let delete = Operation::Delete { basis, request_id: scene.request_id() };
                 scene.send(nodes[deleter], &delete);
             });
         }
+    }
+}
+
+#[test]
+fn delete_hides_retries_during_the_partition() {
+    for settings in [merge_at_write(), merge_at_read()] {
+        for (deleter, saves_first) in [(1, false), (1, true), (2, false), (2, true)] {
+            check(settings.clone(), "id=2", &[], |scene, nodes @ [a, b, c]| {
+                retry_elsewhere(scene, nodes, &["tea=1", "milk=1"]);
+                let mut ada = scene.read(a);
+                if saves_first {
+                    scene.save(nodes[deleter], &mut ada, "ada=1");
+                }
+                let delete =
+                    Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
+                scene.send(nodes[deleter], &delete);
+                scene.deliver(c, b);
+                assert_eq!(scene.read(b).document, GONE);
+                scene.update(b, "id=2");
+            });
+        }
+    }
+}
+
+#[test]
+fn put_hides_a_retry_during_the_partition() {
+    for settings in [merge_at_write(), merge_at_read()] {
+        check(settings, "ben=1 id=1", &[], |scene, nodes @ [a, b, _]| {
+            retry_elsewhere(scene, nodes, &["tea=1"]);
+            let mut ada = scene.read(a);
+            scene.save(b, &mut ada, "tea=");
+            assert_eq!(scene.read(b).document, "id=1");
+            scene.update(b, "ben=1");
+        });
+    }
+}
+
+#[test]
+fn named_attempt_is_not_replayed_onto_its_retry() {
+    check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", &[], |scene, nodes @ [a, b, c]| {
+        retry_elsewhere(scene, nodes, &["tea=1"]);
+        scene.deliver(b, c);
+        let (mut ada, mut cy) = (scene.read(a), scene.read(c));
+        scene.save(b, &mut ada, "ada=1");
+        scene.update(b, "ben=1");
+        scene.save(c, &mut cy, "tea=");
+        scene.deliver(b, c);
+        scene.save(c, &mut cy, "cy=1");
+    });
+}
+
+#[test]
+fn put_and_get_name_the_same_requests() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    let mut ada = scene.split_at("id=1");
+    for number in 0..12 {
+        scene.save(0, &mut ada, &format!("n={number}"));
+        assert_eq!(ada.context, scene.read(0).context);
     }
 }
 
