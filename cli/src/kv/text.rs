@@ -106,7 +106,7 @@ pub(crate) fn discarded(report: &proto::MergeReport) -> Option<String> {
         places.push(if path.is_empty() { "the whole value".into() } else { format!("{path:?}") });
     }
     if report.unknown {
-        places.push("unknown, because the plugin does not report it".into());
+        places.push("unknown, because the plugin does not report it or a base was guessed".into());
     }
     (!places.is_empty()).then(|| places.join(", "))
 }

@@ -1515,7 +1515,7 @@ type MergeReport struct {
 	Discarded []string `protobuf:"bytes,1,rep,name=discarded,proto3" json:"discarded,omitempty"`
 	// Both sides made the same change, and the result has it once.
 	Coincided []string `protobuf:"bytes,2,rep,name=coincided,proto3" json:"coincided,omitempty"`
-	// The plugin does not report, so it may have discarded anything.
+	// The plugin does not report, or a join had to guess a base, so anything may have been discarded.
 	Unknown       bool `protobuf:"varint,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

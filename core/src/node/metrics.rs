@@ -88,7 +88,7 @@ impl Node {
             ("merge_discards", "three-way merges that discarded an edit", c.merge_discards),
             (
                 "merges_unreported",
-                "three-way merges by plugins that do not report discards",
+                "three-way merges by plugins that do not report discards, or with a guessed base",
                 c.merges_unreported,
             ),
             ("merges_unlogged", "lossy merges at write that are not in the conflict log", c.merges_unlogged),

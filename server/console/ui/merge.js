@@ -37,7 +37,7 @@ export const inputButton = (id, node) =>
 
 /** Says what a merge has discarded, if anything. @param {Api["MergeReport"]} [report] */
 export function discards(report) {
-  if (report?.unknown) return "The plugin does not report whether it discarded a change.";
+  if (report?.unknown) return "It is not known whether the merge discarded a change.";
   const places = report?.discarded.map((path) => visible(path) || "the whole value") ?? [];
   return places.length ? `Discarded a change to ${places.join(", ")}` : "";
 }
