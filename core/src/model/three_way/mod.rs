@@ -6,6 +6,7 @@
 
 mod replay;
 mod resends;
+mod runs;
 mod steps;
 
 use crate::base::id::{ActorId, Dot};

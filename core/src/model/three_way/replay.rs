@@ -7,7 +7,7 @@
 //! `steps` searches for them. See `docs/decisions/merging-at-write.md`.
 
 use super::steps::{self, Before, Step};
-use super::{Place, RESTORED_BYTES_MAX, last_dot, winners_can_differ};
+use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
@@ -53,7 +53,7 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
 
     let mut siblings = vec![restore(&mut pasts, start)?];
     let mut bases = Vec::new();
-    let is_guess = steps.iter().any(|step| step.is_guess) && winners_can_differ(state);
+    let is_guess = steps.iter().any(|step| step.is_guess);
     for Step { before, after, .. } in steps {
         let base = restore_base(&mut pasts, before)?;
         let mut after = restore(&mut pasts, after)?;

@@ -8,6 +8,7 @@
 //!   starts from a merge of the siblings that its client saw.
 //! - An edit with several copies is applied after the writes that precede any of them, so none of those undoes it.
 
+use super::runs::History;
 use super::{Place, Resends, winners_can_differ};
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
@@ -94,6 +95,10 @@ pub(super) fn find(
         for &trunk in &trunks {
             let mut replay = Replay::onto(&kept, rules, trunk);
             if replay.join_all() {
+                let needs_proof = winners_can_differ(state);
+                for step in &mut replay.steps {
+                    step.is_guess = needs_proof && (step.is_guess || !kept.proves(step, rules));
+                }
                 return Some((replay.start, replay.steps));
             }
         }
@@ -140,6 +145,51 @@ impl<'a> Kept<'a> {
     fn find(&self, lineage: &Lineage, version: usize) -> Option<Place> {
         let places = self.by_lineage.get(lineage)?;
         places.iter().find(|place| place.0 == version).or(places.first()).copied()
+    }
+
+    /// Returns whether what is kept proves that the ends of a step differ only by the edits of its writes.
+    fn proves(&self, step: &Step, rules: Rules) -> bool {
+        let start = match step.before {
+            Before::Nothing => return true,
+            Before::Kept(start) => start,
+            Before::Merged(..) => return false,
+        };
+        let (before, after, version) = (self.at(start), self.at(step.after), step.after.0);
+        let places = chain(self.pasts, version, self.chains.len());
+        let values = places.iter().map(|place| self.at(*place)).collect();
+        let history = History { values, edits: &self.pasts[version].edits };
+        if !before.has_value || history.has_only_runs(before, after) {
+            return true;
+        }
+
+        // A join whose trunk was `before` has added only edits to it. It was the trunk if it comes first, and the other
+        // input can be replayed onto it.
+        let Some(&input) = places.iter().rfind(|place| {
+            let lineage = &self.at(**place).lineage;
+            lineage.within(&after.lineage)
+                && !before.lineage.within(lineage)
+                && !lineage.within(&before.lineage)
+        }) else {
+            return false;
+        };
+        let other = self.at(input);
+        let joined = Lineage::union(vec![before.lineage.clone(), other.lineage.clone()]);
+        let Some(join) = self.find(&joined, version) else { return false };
+        let comes_first = before.dot.is_some() && before.dot < other.dot;
+        if !comes_first || version >= self.chains.len() || !history.has_only_runs(self.at(join), after) {
+            return false;
+        }
+        let rules = Rules { accepts: Accepts::Edits, ..rules };
+        let mut replay =
+            Replay { kept: self, rules, start, steps: Vec::new(), lineage: before.lineage.clone() };
+        for place in [input].into_iter().chain(places) {
+            if self.at(place).lineage.within(&other.lineage)
+                && let Some(ready) = replay.step_to(version, place)
+            {
+                replay.take(ready);
+            }
+        }
+        replay.has(input)
     }
 
     /// Returns the merge of the latest versions within a lineage, like a virtual base in Git. Unlike their replay, it
@@ -362,7 +412,7 @@ impl<'a> Replay<'a> {
         Some(Ready { step, is_one_edit, is_duplicate, is_postponed })
     }
 
-    /// Returns whether one of the writes that a step adds is concurrent with the value at which it starts.
+    /// Returns whether a kept value shows that one of a step's writes is concurrent with the value at which it starts.
     fn spans_join(&self, version: usize, before: Option<Place>, after: Place, added: &DotSet) -> bool {
         let Some(before) = before.map(|before| self.kept.at(before)) else { return false };
         // If `before` was itself the trunk of the join, that join has added only edits to it. This keeps it to one
