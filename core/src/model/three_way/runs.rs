@@ -57,3 +57,70 @@ impl History<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{ActorId, Millis};
+    use crate::model::version::{AppliedEdit, EditId, Lineage, Pin, Stamp, StoredEdit};
+
+    fn dot((actor, counter): (u64, u64)) -> Dot {
+        Dot { actor: ActorId(actor), counter }
+    }
+
+    /// Returns a version that has each actor's writes up to a counter. The last is its own.
+    fn version(writes: &[(u64, u64)]) -> Ancestor {
+        let own = dot(*writes.last().unwrap());
+        let mut dots = DotSet::new();
+        for write in writes {
+            dots.join(&DotSet::single(dot(*write), 0));
+        }
+        Ancestor {
+            lineage: Lineage { era: None, dots },
+            dot: Some(own),
+            stamp: Stamp::default(),
+            content_type: None,
+            has_value: true,
+            edit: Some(StoredEdit {
+                id: EditId::of_put(None, 0),
+                previous: own.counter - 1,
+                lacks_base: false,
+            }),
+            pin: None,
+        }
+    }
+
+    /// Returns whether the step from the first value to the last is proven, if actor 2 has made all listed edits.
+    fn is_proven(values: &[&Ancestor]) -> bool {
+        let after = values[values.len() - 1];
+        let edit = |counter| AppliedEdit {
+            at: Millis(0),
+            dot: dot((2, counter)),
+            id: EditId::of_put(None, counter),
+        };
+        let edits =
+            Edits::join((1..=after.lineage.dots.last(ActorId(2))).map(edit).collect(), None, EDITS_MAX);
+        History { values: values.to_vec(), edits: &edits }.has_only_runs(values[0], after)
+    }
+
+    #[test]
+    fn dropped_values_prove_nothing() {
+        let (before, after) = (version(&[(1, 1)]), version(&[(1, 1), (2, 9)]));
+        assert!(!is_proven(&[&before, &after]));
+        assert!(!is_proven(&[&before, &version(&[(1, 1), (2, 2)]), &after]));
+        assert!(!is_proven(&[&before, &version(&[(2, 1)]), &after]));
+        assert!(is_proven(&[&before, &version(&[(1, 1), (2, 1)]), &after]));
+    }
+
+    #[test]
+    fn only_the_first_pin_proves_a_run() {
+        let evicted = 5;
+        for (by, last, expected) in
+            [(1, 9, true), (2, 9, false), (evicted + 1, evicted + EDITS_MAX as u64, false)]
+        {
+            let before =
+                Ancestor { pin: Some(Pin { at: Millis(0), by: dot((2, by)) }), ..version(&[(1, 1)]) };
+            assert_eq!(is_proven(&[&before, &version(&[(1, 1), (2, last)])]), expected, "pinned by {by}");
+        }
+    }
+}

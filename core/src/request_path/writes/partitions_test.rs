@@ -943,6 +943,21 @@ fn only_a_guess_is_reported() {
     }
 }
 
+#[test]
+fn long_partition_needs_no_guess() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    scene.split_at("id=1");
+    // A failover is long over, so no value is kept for it.
+    scene.cluster.run_for(15_000);
+    for node in 0..3 {
+        scene.count(node, &format!("n{node}"), 20);
+    }
+    assert_eq!(scene.heal(), "id=1 n0=20 n1=20 n2=20");
+    let resolution = scene.cluster.get(0, Level::All).resolution;
+    let Resolution::Resolved { report: Some(report), .. } = &resolution else { panic!("{resolution:?}") };
+    assert!(!report.is_unknown);
+}
+
 /// Lets three editors add, change and remove fields of their own at random nodes, which exchange states only now and
 /// then. Returns what the healed key reads as, and what it should.
 fn random_history(seed: u64, steps: usize) -> (String, String) {
