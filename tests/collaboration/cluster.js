@@ -38,7 +38,7 @@ export async function startCluster() {
     async createKeyspaces(policy) {
       const options = { ifAbsent: true, timeoutMs: PATIENCE_MS };
       await db.createKeyspace("relay", { policy: "lww" }, options);
-      await db.createKeyspace(policy, { policy }, options);
+      await db.createKeyspace(policy, { policy, deleteSemantics: "delete-wins" }, options);
     },
     async kill(...names) {
       for (const name of names) {

@@ -2,6 +2,7 @@
 
 import * as Automerge from "@automerge/automerge";
 import { wait } from "./abort.js";
+import { amend } from "./amend.js";
 import { type Change, groups, OPERATION_BYTES_MAX, pack } from "./automerge-chunks.js";
 import {
   AbortError,
@@ -17,8 +18,8 @@ import { Problem, Unresolved_Cause } from "./generated/merganser/v1/kv.js";
 import type { Key } from "./input.js";
 import { parseJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
-import type { ApplyOptions, QueryOptions, WriteOptions } from "./options.js";
-import type { QueryResult } from "./results.js";
+import type { QueryOptions, WriteOptions } from "./options.js";
+import type { QueryResult, Written } from "./results.js";
 import { causeOf } from "./retry.js";
 
 export type Options = QueryOptions & WriteOptions;
@@ -38,9 +39,12 @@ export interface Status extends Pick<QueryResult, "context" | "unresolved" | "is
 export class AutomergeKey {
   readonly #keyspace: Keyspace;
   readonly #key: Key;
+  readonly #respectsDeletes: boolean;
   #isOldModule = false;
 
-  constructor(keyspace: Keyspace, key: Key) {
+  /** With `respectsDeletes`, writes are based on their `Status`, and do not bring back a document that it has found. */
+  constructor(keyspace: Keyspace, key: Key, { respectsDeletes = false } = {}) {
+    this.#respectsDeletes = respectsDeletes;
     this.#keyspace = keyspace;
     this.#key = key;
   }
@@ -98,11 +102,11 @@ export class AutomergeKey {
   /** Sends chunks as an operation if they fit in one, and else as a put. Returns once they are merged. */
   async write(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<void> {
     if (isOperation(chunks)) {
-      await patiently(options, (options) => this.#keyspace.apply(this.#key, chunks, options));
+      await patiently(options, (options) => this.#apply(chunks, remote, options));
       return;
     }
     // A put may be acknowledged before it is validated or merged, and yet be quarantined.
-    const { context } = await this.#keyspace.join(this.#key, chunks, options);
+    const { context } = await this.#put(chunks, remote, options);
     await patiently(slowly(options), async (options) => {
       const { unresolved, isPending } = await this.#keyspace.query(this.#key, "?heads", {
         ...options,
@@ -147,23 +151,38 @@ export class AutomergeKey {
 
   /**
    * Returns once a write quorum has both `changes` and the state that `remote` describes. Having read that state
-   * proves only that one replica has it. An operation with its context replicates all of it.
+   * proves only that one replica has it. An operation with its context replicates all of it, so this needs
+   * `respectsDeletes`.
    */
   async replicate(changes: Change[], remote: Status): Promise<void> {
     const writes = [...groups(changes)].map(pack);
     // A put carries only its own chunks.
     if (!writes.some(isOperation)) writes.push(Buffer.from("fold"));
-    const covering: ApplyOptions = { context: remote.context };
-    for (const chunks of writes) await this.write(chunks, remote, isOperation(chunks) ? covering : undefined);
+    for (const chunks of writes) await this.write(chunks, remote, undefined);
   }
 
-  async fold(options: Options | undefined): Promise<void> {
+  async fold(remote: Status, options: Options | undefined): Promise<void> {
     try {
-      await this.#keyspace.apply(this.#key, "fold", slowly(options));
+      await this.#apply(Buffer.from("fold"), remote, slowly(options));
     } catch (error) {
       // The sync is complete without it, and a client that may only read cannot do it.
       if (!(error instanceof MerganserError) || error instanceof AbortError) throw error;
     }
+  }
+
+  #apply(operation: Uint8Array, remote: Status, options: Options | undefined): Promise<Written> {
+    if (!this.#mustExist(remote)) return this.#keyspace.apply(this.#key, operation, options);
+    return amend(this.#keyspace, this.#key, operation, { ...options, context: remote.context });
+  }
+
+  /** The context keeps a put out of a truncated keyspace. After a delete, its changes lack their dependencies. */
+  #put(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<Written> {
+    if (!this.#mustExist(remote)) return this.#keyspace.join(this.#key, chunks, options);
+    return this.#keyspace.put(this.#key, chunks, { ...options, context: remote.context });
+  }
+
+  #mustExist({ heads }: Status): boolean {
+    return this.#respectsDeletes && heads.length > 0;
   }
 
   #query(path: string, options: Options | undefined): Promise<QueryResult> {

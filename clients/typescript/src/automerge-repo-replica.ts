@@ -42,7 +42,7 @@ export class Replica {
 
   constructor(gateway: Gateway, keyspace: Keyspace, name: string, handlers: ReplicaHandlers) {
     this.#keyspace = keyspace;
-    this.#key = new AutomergeKey(keyspace, name);
+    this.#key = new AutomergeKey(keyspace, name, { respectsDeletes: true });
     this.#identity = new Identity(gateway, name, {
       read: async (options) => {
         const status = await this.#key.status(options);
@@ -164,7 +164,7 @@ export class Replica {
       if (heads.some((hash) => absent.has(hash))) throw whyAbsent(after);
     }
     this.acknowledge(heads);
-    if (after?.isFoldDue) await this.#key.fold(undefined);
+    if (after?.isFoldDue) await this.#key.fold(after, undefined);
   }
 
   /** Writes changes without applying them, and returns the first refusal. A `pull` brings those that were accepted. */
@@ -175,7 +175,7 @@ export class Replica {
     if (dependencies.some((hash) => unstored.has(hash))) await this.save(await this.pull());
     const added = changes.filter(({ hash }) => !this.has(hash));
     // A put counts as refused if the key is newly unresolved, and another client's put may have made it so.
-    const before = byteLength(added) > OPERATION_BYTES_MAX ? await this.#key.status(undefined) : status;
+    const before = byteLength(added) > OPERATION_BYTES_MAX ? await this.pull() : status;
     return this.#key.writeAcceptable(added, before);
   }
 

@@ -6,6 +6,7 @@
 import type * as Automerge from "@automerge/automerge";
 import { cbor } from "@automerge/automerge-repo/slim";
 import { wait } from "./abort.js";
+import { isReadLost } from "./amend.js";
 import { type Change, pack } from "./automerge-chunks.js";
 import { isRefusal, type Status } from "./automerge-key.js";
 import { type Member, syncMessage } from "./automerge-repo-member.js";
@@ -167,7 +168,7 @@ export class Room {
   }
 
   async #start(): Promise<void> {
-    await this.#gateway.checkRelay();
+    await this.#gateway.checkKeyspaces();
     this.#stop.signal.throwIfAborted();
     this.#relay = new ReplicaRelay(this.#gateway, this.#name, this.#replica, (message) =>
       this.#send(cbor.decode<object>(message)),
@@ -235,7 +236,8 @@ export class Room {
     } else {
       // The clients wait, because they would take a closed socket to mean that the document is unavailable.
       const { code } = error;
-      if (code !== this.#failure?.code && !isTemporary(error)) this.#gateway.report(error, this.#name);
+      if (code !== this.#failure?.code && !isTemporary(error) && !isReadLost(error))
+        this.#gateway.report(error, this.#name);
       this.#failure = error;
       this.#isPullDue = true;
       this.#saveWithin(0);

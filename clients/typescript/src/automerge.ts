@@ -71,7 +71,7 @@ export class AutomergeRemote {
     options?: Options,
     isRetry = false,
   ): Promise<Uint8Array> {
-    if (remote.isFoldDue) await this.#key.fold(options);
+    if (remote.isFoldDue) await this.#key.fold(remote, options);
     const own = Automerge.getHeads(doc);
     const incoming = await this.#key.fetch(doc, this.#shared, remote, options);
 
@@ -102,7 +102,7 @@ export class AutomergeRemote {
     }
     // A second document, or changes on top of an old version, make the node load its copy until it is folded.
     const isDistant = sent === "changes" && beginsWithDocument(incoming);
-    if ((sent === "document" || isDistant) && !this.#key.isOldModule) await this.#key.fold(options);
+    if ((sent === "document" || isDistant) && !this.#key.isOldModule) await this.#key.fold(remote, options);
     this.#shared = shared;
     this.#storedWaiting = new Set(waiting.map(({ hash }) => hash));
     return incoming;

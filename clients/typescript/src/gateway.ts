@@ -1,6 +1,7 @@
 // What the adapters for all collaboration libraries share: their limits, their options, and the checks of them.
 
 import { InvalidArgument } from "./errors.js";
+import { DeleteSemantics } from "./generated/merganser/v1/keyspaces.js";
 import { Keyspace } from "./keyspace.js";
 
 /** A save costs the nodes as much as the document is large, however small the edit. */
@@ -22,7 +23,7 @@ export class Gateway {
   readonly documents: Keyspace;
   readonly relay: Keyspace;
   readonly #onError: NonNullable<GatewayOptions["onError"]>;
-  #relayCheck: Promise<void> | undefined;
+  #check: Promise<void> | undefined;
 
   constructor(options: GatewayOptions) {
     for (const name of ["documents", "relay"] as const) {
@@ -37,11 +38,11 @@ export class Gateway {
   }
 
   /** Fails unless `relay` is an `lww` keyspace. Only a success is remembered. */
-  async checkRelay(): Promise<void> {
+  async checkKeyspaces(): Promise<void> {
     try {
-      await (this.#relayCheck ??= requireLww(this.relay));
+      await (this.#check ??= checkSettings(this));
     } catch (error) {
-      this.#relayCheck = undefined;
+      this.#check = undefined;
       throw error;
     }
   }
@@ -54,10 +55,21 @@ export class Gateway {
   }
 }
 
-async function requireLww(relay: Keyspace): Promise<void> {
+async function checkSettings({ documents, relay }: Gateway): Promise<void> {
   const policy = (await relay.settings())?.policy;
-  if (policy === "lww") return;
-  throw new InvalidArgument(`the relay keyspace ${relay.name} has the policy ${policy}, but needs lww`);
+  if (policy !== "lww") {
+    throw new InvalidArgument(`the relay keyspace ${relay.name} has the policy ${policy}, but needs lww`);
+  }
+  if (await isDeleteWins(documents)) return;
+  process.emitWarning(
+    `a document in ${documents.name} survives a delete while it is being edited; ` +
+      `run \`merganser keyspace set ${documents.name} --delete delete-wins\``,
+    "MerganserWarning",
+  );
+}
+
+export async function isDeleteWins(keyspace: Keyspace): Promise<boolean> {
+  return (await keyspace.settings())?.deleteSemantics === DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS;
 }
 
 function log(error: unknown, document: string): void {

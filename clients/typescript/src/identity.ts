@@ -7,8 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { wait } from "./abort.js";
 import type { Entry } from "./entry.js";
 import { Changed, Closed, InvalidContext, Stale, Unavailable, Unresolved } from "./errors.js";
-import type { Gateway } from "./gateway.js";
-import { DeleteSemantics } from "./generated/merganser/v1/keyspaces.js";
+import { type Gateway, isDeleteWins } from "./gateway.js";
 import { parseJson } from "./json.js";
 import type { PutOptions, QueryOptions } from "./options.js";
 import { partitionOf } from "./relay.js";
@@ -48,6 +47,12 @@ export interface KeyState extends Seen {
   context: Uint8Array;
   exists: boolean;
   unresolved: string | undefined;
+}
+
+/** A state that follows an earlier read. */
+interface LaterState extends KeyState {
+  /** Whether the keyspace was truncated, created again or restored in between. */
+  isReplaced: boolean;
 }
 
 /** What depends on the document's library. */
@@ -126,13 +131,13 @@ export class Identity {
     if (this.#record.generation > this.#generation) await this.#deleteRemains();
   }
 
-  /** A save that arrives after the delete leaves edits without their history. Anything readable may be a new document. */
+  /** A late write that `amend` cannot guard leaves edits without their history. Anything readable may be new. */
   async #deleteRemains(): Promise<void> {
     const { exists, ids, context, unresolved } = await this.#read();
     if (!exists || ids.length > 0 || unresolved !== undefined) return;
     const documents = this.#gateway.documents.with({ signal: this.#stop.signal });
     // Such a delete would also remove a new document that is being saved right now.
-    if ((await documents.settings())?.deleteSemantics === DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS) return;
+    if (await isDeleteWins(documents)) return;
     await documents.delete(this.#name, { context });
   }
 
@@ -161,7 +166,7 @@ export class Identity {
 
     // The room's own read also covers a document whose record is lost or not written yet.
     const since = seen && (await this.#readSince(seen.context));
-    const isLost = seen && typeof since === "object" && since.unresolved === undefined && !holds(since.ids, seen.ids);
+    const isLost = seen && since && since.unresolved === undefined && isGone(since, seen.ids);
     await this.#compare(record);
     if (isLost) {
       const lost = this.#marksOf(seen.ids, []).filter((mark) => !holds(since.ids, mark));
@@ -197,13 +202,12 @@ export class Identity {
     const isHeld = (mark: Mark): boolean => holds(state.ids, mark);
     let isProven = false;
     let isRestored = false;
-    if (!record.live.every(isHeld) || record.deleted.some(isHeld)) {
+    if (!record.live.every(isHeld) || holdsAny(state.ids, record.deleted.flat())) {
       const since = await this.#readSince(Buffer.from(record.context, "base64"));
-      if (since === "restored") {
-        isRestored = true;
-      } else if (since !== "unknown") {
+      if (since) {
         state = since;
-        isProven = true;
+        isProven = isGone(since, record.live.flat());
+        isRestored = since.isReplaced && holdsAny(since.ids, record.deleted.flat());
       } else if (record.live.length > 0 && !record.live.some(isHeld)) {
         // Either the tombstone was collected, or the replicas with the document are unreachable.
         state = await this.#read({ read: "all", strict: true });
@@ -213,7 +217,7 @@ export class Identity {
     if (state.unresolved !== undefined) return;
 
     // A backup may lack the later marks of a document that it brings back.
-    if (isRestored && record.deleted.some(isHeld)) record.deleted = [];
+    if (isRestored) record.deleted = [];
     const lost = isProven ? record.live.filter((mark) => !isHeld(mark)) : [];
     if (lost.length > 0) record.generation++;
     record.live = this.#marksOf(state.ids, [...record.live, ...record.deleted].filter(isHeld));
@@ -231,14 +235,14 @@ export class Identity {
     return distinct(marks).slice(0, LIVE_MARKS_MAX);
   }
 
-  /** Reads a state that includes an earlier one, which a lagging replica cannot supply. */
-  async #readSince(context: Uint8Array | undefined): Promise<KeyState | "unknown" | "restored"> {
-    if (!context?.length) return "unknown";
+  /** Reads a state that follows an earlier one, which a lagging replica cannot supply. Returns nothing if none can. */
+  async #readSince(context: Uint8Array | undefined): Promise<LaterState | undefined> {
+    if (!context?.length) return undefined;
     try {
-      return await this.#read({ atLeast: context });
+      return { ...(await this.#read({ atLeast: context })), isReplaced: false };
     } catch (error) {
-      if (error instanceof Stale) return "unknown";
-      if (error instanceof InvalidContext) return "restored";
+      if (error instanceof Stale) return undefined;
+      if (error instanceof InvalidContext) return { ...(await this.#read()), isReplaced: true };
       throw error;
     }
   }
@@ -251,6 +255,16 @@ export class Identity {
     if (this.#stop.signal.aborted || error instanceof Closed || isTemporary(error)) return;
     this.#gateway.report(error, this.#name);
   };
+}
+
+/** Returns whether the document that had these ids is gone. A backup may hold an older version, with only some of them. */
+function isGone(state: LaterState, ids: number[]): boolean {
+  return state.isReplaced ? !holdsAny(state.ids, ids) : !holds(state.ids, ids);
+}
+
+function holdsAny(ids: number[], wanted: number[]): boolean {
+  const held = new Set(ids);
+  return wanted.some((id) => held.has(id));
 }
 
 function holds(ids: number[], mark: Mark): boolean {

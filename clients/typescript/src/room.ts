@@ -2,12 +2,12 @@
 
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import type { Awareness } from "y-protocols/awareness";
-import * as Y from "yjs";
 import { type Disconnect, REFUSED, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
 import { Closed, Overloaded, Uncertain } from "./errors.js";
 import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS } from "./gateway.js";
 import { Identity } from "./identity.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
+import { clientsOf, readClients } from "./yjs-clients.js";
 import { isRefusal } from "./yjs-validate.js";
 import { YjsRemote } from "./yjs.js";
 
@@ -66,10 +66,7 @@ export class Room {
     this.#awareness = awareness;
     this.#onEnd = onEnd;
     this.#identity = new Identity(gateway, name, {
-      read: async (options) => {
-        const { result, context, unresolved } = await gateway.documents.query(name, "?state-vector", options);
-        return { ids: result ? clientsOf(result) : [], exists: result !== undefined, context, unresolved };
-      },
+      read: (options) => readClients(gateway.documents, name, options),
       // Providers announce the id of their own document as presence, but never that of a template.
       isAuthor: (client) => this.#announced.has(client) || awareness.meta.has(client),
     });
@@ -93,7 +90,7 @@ export class Room {
   /** Waits for the stored document. No client may sync before that. A failure is reported, and closes the room. */
   async load(): Promise<void> {
     try {
-      await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkRelay()]);
+      await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkKeyspaces()]);
       await this.#identity.check();
       if (this.#end) throw new Closed("the document was closed while it loaded");
     } catch (error) {
@@ -212,8 +209,4 @@ export class Room {
   #endIfRefused(error: unknown): void {
     if (!(error instanceof Uncertain)) void this.close(isRefusal(error) ? REFUSED : UNAVAILABLE);
   }
-}
-
-function clientsOf(stateVector: Uint8Array): number[] {
-  return [...Y.decodeStateVector(stateVector).keys()];
 }

@@ -5,19 +5,13 @@
 
 import * as Y from "yjs";
 import { abortError, wait } from "./abort.js";
-import {
-  Closed,
-  InvalidArgument,
-  InvalidContext,
-  type MerganserError,
-  Stale,
-  Unavailable,
-  Uncertain,
-  Unresolved,
-} from "./errors.js";
+import { amend, isReadLost } from "./amend.js";
+import { Closed, InvalidArgument, type MerganserError, Unavailable, Uncertain, Unresolved } from "./errors.js";
 import { type Key, timeout, toKey, wholeNumber } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
+import type { Written } from "./results.js";
 import { isTemporary } from "./retry.js";
+import { readClients } from "./yjs-clients.js";
 import { decode, encodeUpdate, OPERATION_BYTES_MAX, sizeOf } from "./yjs-parts.js";
 import { Capacity, growthOf, measure, updatesFor } from "./yjs-size.js";
 import { Authors, missingEdits, Stored } from "./yjs-updates.js";
@@ -302,7 +296,7 @@ export class YjsRemote {
   /** Fails unless the keyspace takes queries. In an `lww` keyspace, a put of a large value would replace the rest. */
   async #checkPolicy(): Promise<void> {
     try {
-      await this.#keyspace.query(this.#key, "?state-vector", { signal: this.#stop.signal });
+      await readClients(this.#keyspace, this.#key, { signal: this.#stop.signal });
     } catch (error) {
       if (!(error instanceof Unresolved)) throw error;
     }
@@ -322,13 +316,14 @@ export class YjsRemote {
     this.#finish(new Closed("the Yjs document was deleted, or has expired"));
   }
 
-  /** After an outage, a write could reach a removed key before the watch reports the removal. */
-  async #failIfRemoved(): Promise<void> {
-    if (!this.#options.isRemoved || !this.#seen) return;
-    const { result } = await this.#keyspace.query(this.#key, "?state-vector", { signal: this.#stop.signal });
-    const clocks = result && Y.decodeStateVector(result);
-    await this.#closeIfRemoved((client) => clocks?.has(client) === true);
+  /** Reads the key, because the watch may lag. Returns the read's context, if it found the document. */
+  async #failIfRemoved(): Promise<Uint8Array | undefined> {
+    if (!this.#options.isRemoved || !this.#seen) return undefined;
+    const { ids, context } = await readClients(this.#keyspace, this.#key, { signal: this.#stop.signal });
+    const clients = new Set(ids);
+    await this.#closeIfRemoved((client) => clients.has(client));
     if (this.#end) throw this.#end;
+    return ids.length > 0 ? context : undefined;
   }
 
   #recordSeen(context: Uint8Array | undefined): void {
@@ -447,14 +442,7 @@ export class YjsRemote {
   /** An operation with a read's context replicates a state that includes what was read. */
   async #writeAndConfirm(updates: Uint8Array[], context: Uint8Array): Promise<void> {
     const hasOperation = updates.some((update) => update.length <= OPERATION_BYTES_MAX);
-    try {
-      await this.#write(hasOperation ? updates : [...updates, EMPTY_UPDATE], context);
-    } catch (error) {
-      if (!(error instanceof Stale || error instanceof InvalidContext)) throw error;
-      // No reachable replica has what was read, but the document has. A removed key must stay so, though.
-      await this.#failIfRemoved();
-      await this.#write(this.#updatesBeyond(new Stored()));
-    }
+    await this.#write(hasOperation ? updates : [...updates, EMPTY_UPDATE], context);
     if (this.#unconfirmed === context) this.#unconfirmed = undefined;
   }
 
@@ -469,18 +457,29 @@ export class YjsRemote {
     }
   }
 
+  /** A remote that respects removals bases every write on a read that found the document. */
   async #write(updates: Uint8Array[], context?: Uint8Array): Promise<void> {
-    const { signal } = this.#stop;
+    if (this.#options.isRemoved) context ??= this.#seen?.context;
+    try {
+      await this.#writeEach(updates, context);
+    } catch (error) {
+      if (!context || !isReadLost(error)) throw error;
+      // No reachable replica has what was read, but the document has. A removed key must stay so, though.
+      const current = await this.#failIfRemoved();
+      await this.#writeEach(this.#updatesBeyond(new Stored()), current);
+    }
+  }
+
+  async #writeEach(updates: Uint8Array[], context: Uint8Array | undefined): Promise<void> {
     for (const update of updates) {
       if (this.#mayBeRemoved) throw new Unavailable("the Yjs document is missing", false);
       const written = decode(update);
       this.#written = new Stored();
       this.#written.add(written);
       this.#uncertain = undefined;
-      let reply: { context: Uint8Array };
+      let reply: Written;
       try {
-        if (update.length > OPERATION_BYTES_MAX) reply = await this.#keyspace.join(this.#key, update, { signal });
-        else reply = await this.#keyspace.apply(this.#key, update, { context, signal });
+        reply = await this.#request(update, context);
       } catch (error) {
         if (isTemporary(error)) this.#uncertain = update;
         throw error;
@@ -489,6 +488,20 @@ export class YjsRemote {
       this.#stored.add(written);
       if (!this.#seen) this.#recordSeen(reply.context);
     }
+  }
+
+  async #request(update: Uint8Array, context: Uint8Array | undefined): Promise<Written> {
+    const { signal } = this.#stop;
+    // An unresolved key may lack a valid value although nobody has deleted it.
+    const mustExist = this.#options.isRemoved && this.#seen && this.#reportedUnresolved === undefined;
+    if (update.length <= OPERATION_BYTES_MAX) {
+      if (mustExist) return amend(this.#keyspace, this.#key, update, { context, signal });
+      return this.#keyspace.apply(this.#key, update, { context, signal });
+    }
+    // A put cannot be made to depend on the value. Its context only keeps it out of a truncated keyspace.
+    const current = mustExist ? await this.#failIfRemoved() : undefined;
+    if (current) return this.#keyspace.put(this.#key, update, { context: current, signal });
+    return this.#keyspace.join(this.#key, update, { signal });
   }
 
   #finish(reason: Error): void {

@@ -4,7 +4,7 @@ import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
 import type { GatewayOptions } from "../src/gateway.js";
-import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
+import { DeleteSemantics, KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, found, scripted, written } from "./node.js";
 import { holding } from "./room-node.js";
@@ -21,7 +21,7 @@ export class AutomergeNode {
   writes: "succeed" | "miss-quorum" | "lost" = "succeed";
   /** The entry of the relay that identifies the document. */
   identity: Buffer | undefined;
-  /** The answer to reads that must cover an earlier context. */
+  /** The answer to requests that must cover an earlier context, while the document is gone. */
   contextFailure: object | undefined;
   /** Whether the key is deleted just before the next save arrives. */
   isDeleteRacing = false;
@@ -37,7 +37,10 @@ export class AutomergeNode {
     const db = await scripted(
       t,
       {
-        describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: "lww" } } }),
+        describe: () =>
+          KeyspaceReply.create({
+            keyspace: { settings: { policy: "lww", deleteSemantics: DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS } },
+          }),
         watch: (request) => this.#watch(request),
         query: ({ path, atLeast }) => {
           if (atLeast.length > 0 && !this.doc && this.contextFailure) return this.contextFailure;
@@ -45,7 +48,12 @@ export class AutomergeNode {
           return { ...this.#query(String(path)), context: Buffer.from(this.doc ? "read" : ""), heedsAtLeast: true };
         },
         get: () => holding(this.identity),
-        apply: ({ op }) => this.#apply(op),
+        apply: ({ op, context, ttlMs }) => {
+          if (this.isDeleteRacing) this.doc = undefined;
+          this.isDeleteRacing = false;
+          if (context.length > 0 && !this.doc && this.contextFailure) return this.contextFailure;
+          return !this.doc && ttlMs ? this.#changed("documents") : this.#apply(op);
+        },
         put: ({ keyspace, sortKey, value }) => {
           if (keyspace === "documents") return this.#put(value);
           if (sortKey.length === 0) this.identity = value;
@@ -74,8 +82,6 @@ export class AutomergeNode {
   #apply(operation: Buffer): object {
     if (this.writes === "lost" || operation.includes("failing")) return this.#fail();
     if (operation.includes("refused")) return failure({ invalidValue: { kind: "too-large" } });
-    if (this.isDeleteRacing) this.doc = undefined;
-    this.isDeleteRacing = false;
     if (String(operation) !== "fold") this.doc = Automerge.loadIncremental(this.doc ?? Automerge.init(), operation);
     const reply = this.#changed("documents");
     return this.writes === "succeed" ? reply : this.#fail();

@@ -14,7 +14,7 @@ import { AutomergeRepoAdapter, type AutomergeRepoConnectOptions } from "../src/a
 import { InvalidValue } from "../src/index.js";
 import { AutomergeNode, type Fields } from "./automerge-repo-node.js";
 import { failure } from "./node.js";
-import { until } from "./room-node.js";
+import { INVALID_CONTEXT, until } from "./room-node.js";
 
 const DOCUMENT = generateAutomergeUrl();
 const NEVER_MS = 3_600_000;
@@ -230,27 +230,33 @@ test("only a missing or forbidden document is unavailable", async (t) => {
   assert.deepEqual({ ...(await opening).doc() }, { tea: 1 });
 });
 
-test("a deleted document is not restored, even by a reconnect", async (t) => {
-  const node = nodeWithDocument();
-  const { rooms, connect } = await serve(t, node);
-  const { repo, network } = await connect();
-  const handle = await repo.find<Fields>(DOCUMENT);
-  const messages = messagesOf(handle);
-  await until(() => node.identity && acknowledged(handle).length > 0);
-  node.isDeleteRacing = true;
-  set(handle, "milk");
-  await until(() => messages[0]?.merganser === "deleted" && !node.doc);
-  network.disconnect();
-  await connect({}, repo);
-  await until(() => messages[1]?.merganser === "deleted");
-  assert.deepEqual([node.doc, rooms.size], [undefined, 0]);
-});
-
-for (const [cause, problem, isDeleted] of [
-  ["a collected delete", { stale: {} }, true],
-  ["a restore", { invalidContext: {} }, false],
+for (const [removal, contextFailure] of [
+  ["a delete", undefined],
+  ["a truncation", INVALID_CONTEXT],
 ] as const) {
-  test(`an offline copy is ${isDeleted ? "refused" : "stored"} after ${cause}`, async (t) => {
+  test(`neither a late save nor a reconnect undoes ${removal}`, async (t) => {
+    const node = nodeWithDocument();
+    const { rooms, connect } = await serve(t, node);
+    const { repo, network } = await connect();
+    const handle = await repo.find<Fields>(DOCUMENT);
+    const messages = messagesOf(handle);
+    await until(() => node.identity && acknowledged(handle).length > 0);
+    node.isDeleteRacing = true;
+    node.contextFailure = contextFailure;
+    set(handle, "milk");
+    await until(() => messages[0]?.merganser === "deleted" && !node.doc);
+    network.disconnect();
+    await connect({}, repo);
+    await until(() => messages[1]?.merganser === "deleted");
+    assert.deepEqual([node.doc, rooms.size, node.errors], [undefined, 0, []]);
+  });
+}
+
+for (const [cause, problem] of [
+  ["a collected delete", { stale: {} }],
+  ["a truncation", { invalidContext: {} }],
+] as const) {
+  test(`an offline copy is refused after ${cause}`, async (t) => {
     const node = nodeWithDocument();
     const first = await serve(t, node);
     const { repo } = await first.connect();
@@ -262,7 +268,7 @@ for (const [cause, problem, isDeleted] of [
     node.contextFailure = failure(problem);
     await (await serve(t, node)).connect({}, repo);
     await until(() => messages.length > 0 || node.doc?.tea);
-    assert.deepEqual([messages[0]?.merganser === "deleted", !node.doc], [isDeleted, isDeleted]);
+    assert.deepEqual([messages[0]?.merganser, node.doc], ["deleted", undefined]);
   });
 }
 

@@ -7,7 +7,7 @@ import { Server, type ServerConfiguration } from "@hocuspocus/server";
 import * as Y from "yjs";
 import { MerganserExtension } from "../src/hocuspocus.js";
 import { Closed } from "../src/index.js";
-import { RoomNode, until } from "./room-node.js";
+import { nodeWithText, REMOVALS, RoomNode, until } from "./room-node.js";
 
 async function gateway(t: TestContext, node: RoomNode, hooks: Partial<ServerConfiguration> = {}) {
   const extensions = [...(hooks.extensions ?? []), new MerganserExtension(await node.connect(t))];
@@ -95,6 +95,18 @@ describe("Hocuspocus", { skip, concurrency: true }, () => {
     await until(() => node.text !== "");
     assert.equal(node.text, "new");
   });
+
+  for (const [removal, remove] of Object.entries(REMOVALS)) {
+    test(`a tab's first edit does not undo ${removal}`, async (t) => {
+      const node = nodeWithText("old");
+      const tab = (await gateway(t, node)).open();
+      await until(() => tab.provider.synced);
+      remove(node);
+      tab.text.doc?.getMap("title").set("text", "late");
+      await until(() => tab.reasons.includes("removed"));
+      assert.deepEqual([node.state, node.deletes, node.errors], [undefined, 0, []]);
+    });
+  }
 
   test("an acknowledgement covers relayed edits", async (t) => {
     const node = new RoomNode();

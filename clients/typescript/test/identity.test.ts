@@ -12,7 +12,7 @@ import { RoomNode } from "./room-node.js";
 const [TEMPLATE, ADA, BEN, EVE] = [0, 1, 2, 3];
 const context = Buffer.from("read");
 const STALE = new Stale("collected");
-const RESTORED = new InvalidContext("restored");
+const REPLACED = new InvalidContext("another keyspace");
 
 class Key {
   ids: number[] = [];
@@ -46,14 +46,15 @@ async function start(t: TestContext, ids: number[]) {
 }
 
 const CASES: [string, Partial<Key>, boolean][] = [
-  ["a delete", { ids: [] }, true],
+  ["a delete", { ids: [], isReplicaDown: true }, true],
   ["a collected tombstone", { ids: [], contextError: STALE }, true],
   ["a new document under the name", { ids: [EVE] }, true],
   ["a lagging replica", { lags: true }, false],
   ["a lagging replica and an old context", { lags: true, contextError: STALE }, false],
   ["a lost write", { ids: [ADA], contextError: STALE }, false],
-  ["a backup without the document", { ids: [], contextError: RESTORED }, false],
-  ["a backup of an older version", { ids: [ADA], contextError: RESTORED }, false],
+  ["a truncation", { ids: [], contextError: REPLACED, isReplicaDown: true }, true],
+  ["a truncation and a new document", { ids: [EVE], contextError: REPLACED }, true],
+  ["a backup of an older version", { ids: [ADA], contextError: REPLACED }, false],
   ["a quarantine", { ids: [], unresolved: "quarantined" }, false],
 ];
 
@@ -83,8 +84,16 @@ test("a restore undoes a delete", async (t) => {
   const { key, open } = await start(t, [ADA, BEN]);
   key.ids = [];
   await open();
-  Object.assign(key, { ids: [ADA], contextError: RESTORED });
+  Object.assign(key, { ids: [ADA], contextError: REPLACED });
   assert.ok(!(await open()).isDeletedCopy([ADA, BEN]));
+});
+
+test("a restore undoes a truncation, even with part of a mark", async (t) => {
+  const { key, open } = await start(t, [TEMPLATE, ADA]);
+  Object.assign(key, { ids: [], contextError: REPLACED });
+  assert.ok((await open()).isDeletedCopy([TEMPLATE, ADA]));
+  key.ids = [TEMPLATE];
+  assert.ok(!(await open()).isDeletedCopy([TEMPLATE, ADA]));
 });
 
 test("an open room needs no record", async (t) => {

@@ -12,6 +12,7 @@ import { answer, failure, found, scripted, written } from "./node.js";
 import * as plugin from "./yjs-plugin.js";
 
 export const DOWN = failure({ code: status.UNAVAILABLE, notServing: {} });
+export const INVALID_CONTEXT = failure({ invalidContext: {} });
 const WAIT_MS = 60_000;
 
 export async function until(condition: () => unknown): Promise<void> {
@@ -29,9 +30,9 @@ export class RoomNode {
   identity: Buffer | undefined;
   /** Whether the tombstone is gone, so that no read covers an earlier context. */
   isCollected = false;
-  /** Whether the key is deleted just before the next save arrives. */
-  isDeleteRacing = false;
-  deleteSemantics = DeleteSemantics.DELETE_SEMANTICS_UPDATE_WINS;
+  /** Runs once, just before the next save arrives. */
+  beforeSave: (() => void) | undefined;
+  deleteSemantics = DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS;
   deletes = 0;
   relayPolicy = "lww";
   readFailure: object | undefined;
@@ -44,6 +45,7 @@ export class RoomNode {
   readonly #events = new EventEmitter().setMaxListeners(0);
   readonly #versions: Record<string, number> = { documents: 0, relay: 0 };
   #gateways = 0;
+  #context = Buffer.from("read");
 
   get text(): string {
     const doc = new Y.Doc();
@@ -53,7 +55,13 @@ export class RoomNode {
 
   store(state: Buffer | undefined): object {
     this.state = state;
-    return this.#changed("documents");
+    return { ...this.#changed("documents"), context: this.#context };
+  }
+
+  /** Truncates or restores the keyspace, which invalidates all contexts. Watches do not learn of it yet. */
+  replace(state: Buffer | undefined): void {
+    this.state = state;
+    this.#context = Buffer.from(`${String(this.#context)} again`);
   }
 
   async connect(t: TestContext): Promise<GatewayOptions> {
@@ -65,9 +73,11 @@ export class RoomNode {
         }),
       watch: (request) => this.#watch(request),
       query: (request) => this.#failRead() ?? this.#query(request),
-      apply: ({ op }) => {
-        if (this.isDeleteRacing) this.state = undefined;
-        this.isDeleteRacing = false;
+      apply: ({ op, context, ttlMs }) => {
+        this.beforeSave?.();
+        this.beforeSave = undefined;
+        if (context.length > 0 && !context.equals(this.#context)) return INVALID_CONTEXT;
+        if (!this.state && ttlMs) return this.store(undefined);
         if (!this.cutOff.has(gateway)) return this.store(plugin.apply(this.state, op));
         this.failedSaves++;
         return this.saveFailure;
@@ -92,8 +102,9 @@ export class RoomNode {
   }
 
   #query({ path, atLeast }: wire.QueryRequest): object {
+    if (atLeast.some((context) => !context.equals(this.#context))) return INVALID_CONTEXT;
     if (atLeast.length > 0 && this.isCollected) return failure({ stale: {} });
-    return this.state ? { ...answer(plugin.query(this.state, String(path))), context: Buffer.from("read") } : missing();
+    return this.state ? { ...answer(plugin.query(this.state, String(path))), context: this.#context } : missing();
   }
 
   #failRead(): object | undefined {
@@ -109,7 +120,11 @@ export class RoomNode {
 
   async #watch({ keyspace, key, cursor, waitMs, query }: wire.WatchRequest): Promise<object> {
     if (waitMs !== 0 && String(cursor) === String(this.#versions[keyspace])) await once(this.#events, keyspace);
-    const item = (sortKey: string, value?: Buffer) => ({ key, sortKey: Buffer.from(sortKey), reply: holding(value) });
+    const item = (sortKey: string, value?: Buffer) => ({
+      key,
+      sortKey: Buffer.from(sortKey),
+      reply: { ...holding(value), context: this.#context },
+    });
     const isRelay = keyspace === "relay";
     const items = isRelay
       ? [...this.relay].map(([sortKey, value]) => item(sortKey, value))
@@ -126,4 +141,21 @@ export function holding(value: Buffer | undefined): wire.GetReply {
 
 function missing(): wire.QueryReply {
   return wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND, heedsAtLeast: true });
+}
+
+/** Ways to remove the document, each of which must hold although a save follows. */
+export const REMOVALS: Record<string, (node: RoomNode) => void> = {
+  "a delete just before a save": (node) => (node.beforeSave = () => (node.state = undefined)),
+  "a truncation just before a save": (node) => (node.beforeSave = () => node.replace(undefined)),
+  "a truncation": (node) => {
+    node.replace(undefined);
+    node.store(undefined);
+  },
+};
+
+export function nodeWithText(text: string): RoomNode {
+  const [node, doc] = [new RoomNode(), new Y.Doc()];
+  doc.getText().insert(0, text);
+  node.store(Buffer.from(Y.encodeStateAsUpdate(doc)));
+  return node;
 }

@@ -7,9 +7,10 @@ import { test, type TestContext } from "node:test";
 import { WebSocket, WebSocketServer } from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
+import { DeleteSemantics } from "../src/generated/merganser/v1/keyspaces.js";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
 import { failure } from "./node.js";
-import { DOWN, RoomNode, until } from "./room-node.js";
+import { DOWN, nodeWithText, REMOVALS, RoomNode, until } from "./room-node.js";
 
 async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConnectOptions) {
   const rooms = new YWebsocketAdapter(await node.connect(t));
@@ -149,7 +150,7 @@ for (const way of ["a last save", "a gateway that was cut off"]) {
     const [author, reader] = [open(doc), open()];
     await until(() => author.provider.synced && reader.provider.synced);
     if (way === "a last save") {
-      node.isDeleteRacing = true;
+      node.beforeSave = () => (node.state = undefined);
       author.text.insert(3, "er");
       await until(() => reader.text.length === 5);
     } else {
@@ -162,6 +163,42 @@ for (const way of ["a last save", "a gateway that was cut off"]) {
     assert.deepEqual([node.state, node.errors], [undefined, []]);
   });
 }
+
+for (const [removal, remove] of Object.entries(REMOVALS)) {
+  test(`a tab's first edit does not undo ${removal}`, async (t) => {
+    const node = nodeWithText("old");
+    const tab = (await gateway(t, node)).open();
+    await until(() => tab.provider.synced);
+    remove(node);
+    tab.text.doc?.getMap("title").set("text", "late");
+    await until(() => tab.codes.includes(4404));
+    assert.deepEqual([node.state, node.deletes, node.errors], [undefined, 0, []]);
+  });
+}
+
+test("an open document stays usable after a restore", async (t) => {
+  const node = nodeWithText("a");
+  const backup = node.state;
+  const tab = (await gateway(t, node)).open();
+  await until(() => tab.provider.synced);
+  tab.text.insert(1, "b");
+  await until(() => node.text === "ab");
+  node.beforeSave = () => node.replace(backup);
+  tab.text.insert(2, "c");
+  await until(() => node.text === "abc");
+  assert.deepEqual([tab.codes, node.errors], [[], []]);
+});
+
+test("a gateway warns unless deletes win", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const node = new RoomNode();
+  for (const warnings of [0, 1]) {
+    const tab = (await gateway(t, node)).open();
+    await until(() => tab.provider.synced);
+    assert.equal(warn.mock.calls.filter((call) => String(call.arguments[0]).includes("delete-wins")).length, warnings);
+    node.deleteSemantics = DeleteSemantics.DELETE_SEMANTICS_UPDATE_WINS;
+  }
+});
 
 test("clients do not return with edits that the cluster has refused", async (t) => {
   const node = new RoomNode();
