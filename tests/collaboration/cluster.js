@@ -40,6 +40,7 @@ export async function startCluster() {
       await db.createKeyspace("relay", { policy: "lww" }, options);
       await db.createKeyspace(policy, { policy, deleteSemantics: "delete-wins" }, options);
     },
+    run: (...words) => promisify(execFile)(program, ["--node", addresses, "--tls", "none", ...words], { cwd }),
     async kill(...names) {
       for (const name of names) {
         await command("kill", name);

@@ -1,0 +1,163 @@
+// Deletes, truncations and restores of open documents. The gateway runs in this process, so that a test can delay a save.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { after, before, describe, test } from "node:test";
+import { Repo } from "@automerge/automerge-repo";
+import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket";
+import * as Automerge from "@automerge/automerge";
+import { HocuspocusProvider } from "@hocuspocus/provider";
+import { Server } from "@hocuspocus/server";
+import { Keyspace } from "merganser";
+import { AutomergeRepoAdapter } from "merganser/automerge-repo";
+import { MerganserExtension } from "merganser/hocuspocus";
+import { YWebsocketAdapter } from "merganser/y-websocket";
+import { WebSocket, WebSocketServer } from "ws";
+import { WebsocketProvider } from "y-websocket";
+import * as Y from "yjs";
+import { startCluster } from "./cluster.js";
+import { LIBRARIES } from "./libraries.js";
+import { eventually } from "./wait.js";
+
+async function listen(onConnection) {
+  const server = new WebSocketServer({ host: "127.0.0.1", port: 0 }).on("connection", onConnection);
+  await once(server, "listening");
+  return { server, url: `ws://127.0.0.1:${server.address().port}` };
+}
+
+function yjsTab() {
+  const doc = new Y.Doc();
+  const fieldsOf = (value) => {
+    const stored = new Y.Doc();
+    Y.applyUpdate(stored, value);
+    return stored.getMap().toJSON();
+  };
+  // Each edit is the first of its client, so it would be readable without the rest of the document.
+  const set = (field, value) => {
+    if (doc.getMap().size > 0) doc.clientID++;
+    doc.getMap().set(field, value);
+  };
+  return { name: doc.guid, doc, set, fieldsOf, isRemoved: false };
+}
+
+/** Each starts a gateway, and returns a client of a new document. */
+const OPEN = {
+  async hocuspocus(t, keyspaces) {
+    const extensions = [new MerganserExtension(keyspaces)];
+    const server = new Server({ extensions, address: "127.0.0.1", port: 0, quiet: true, stopOnSignals: false });
+    await server.listen();
+    const tab = yjsTab();
+    const onClose = ({ event }) => (tab.isRemoved ||= event.reason === "removed");
+    const provider = new HocuspocusProvider({ url: server.webSocketURL, name: tab.name, document: tab.doc, onClose });
+    t.after(async () => {
+      provider.destroy();
+      await server.destroy();
+    });
+    return tab;
+  },
+  async "y-websocket"(t, keyspaces) {
+    const rooms = new YWebsocketAdapter(keyspaces);
+    const { server, url } = await listen((socket, request) => rooms.connect(socket, request));
+    const tab = yjsTab();
+    const provider = new WebsocketProvider(url, tab.name, tab.doc, { WebSocketPolyfill: WebSocket, disableBc: true });
+    provider.on("connection-close", (event) => (tab.isRemoved ||= event?.reason === "removed"));
+    t.after(async () => {
+      provider.destroy();
+      tab.doc.destroy();
+      server.close();
+      await rooms.close();
+    });
+    return tab;
+  },
+  async "automerge-repo"(t, keyspaces) {
+    const rooms = new AutomergeRepoAdapter(keyspaces);
+    const { server, url } = await listen((socket) => rooms.connect(socket));
+    const network = new WebSocketClientAdapter(url);
+    const handle = new Repo({ network: [network] }).create();
+    const set = (field, value) => handle.change((doc) => (doc[field] = value));
+    const tab = { name: handle.documentId, set, fieldsOf: Automerge.load, isRemoved: false };
+    handle.on("ephemeral-message", ({ message }) => (tab.isRemoved ||= message.merganser === "deleted"));
+    t.after(async () => {
+      network.disconnect();
+      server.close();
+      await rooms.close();
+    });
+    return tab;
+  },
+};
+
+/** Runs `action` while the next save is on its way, and returns once the cluster has answered that save. */
+async function overtakeSave(t, tab, action) {
+  const { promise, resolve } = Promise.withResolvers();
+  const { mock } = t.mock.method(Keyspace.prototype, "apply", function (key, operation, options) {
+    mock.restore();
+    // A gateway cannot abort what it has sent.
+    const { signal } = new AbortController();
+    const acting = action();
+    const saving = acting.then(() => this.apply(key, operation, { ...options, signal }));
+    resolve(Promise.allSettled([saving]).then(() => acting));
+    return saving;
+  });
+  tab.set("late", 1);
+  await promise;
+}
+
+let cluster;
+before(async () => (cluster = await startCluster()));
+after(() => cluster?.stop());
+
+for (const { name, policy } of LIBRARIES) {
+  describe(name, () => {
+    before(() => cluster.createKeyspaces(policy));
+    const read = (tab) => cluster.db.keyspace(policy).get(tab.name, { strict: true });
+    const truncate = () => cluster.run("keyspace", "truncate", policy, "--yes", policy);
+    const drop = () => cluster.db.dropKeyspace(policy, { keepMs: 0 });
+    const stored = (tab, field) => eventually(async () => assert.ok(tab.fieldsOf((await read(tab)).value)[field]));
+    const save = (tab, field, value = 1) => {
+      tab.set(field, value);
+      return stored(tab, field);
+    };
+    const open = async (t) => {
+      const keyspaces = { documents: cluster.db.keyspace(policy), relay: cluster.db.keyspace("relay") };
+      const tab = await OPEN[name](t, { ...keyspaces, onError: (error) => t.diagnostic(error.message) });
+      await save(tab, "first");
+      await save(tab, "second");
+      return tab;
+    };
+
+    const removals = {
+      "a delete before a save": (t, tab) => overtakeSave(t, tab, async () => (await read(tab)).delete()),
+      "a delete whose read missed a save": async (_, tab) => {
+        const entry = await read(tab);
+        // This one is too large for an operation.
+        await save(tab, "missed", new Uint8Array(randomBytes(100_000)));
+        await entry.delete();
+      },
+      "a truncation": truncate,
+      "a truncation before a save": (t, tab) => overtakeSave(t, tab, truncate),
+      "a drop": async () => {
+        await drop();
+        await cluster.createKeyspaces(policy);
+      },
+    };
+    for (const [removal, remove] of Object.entries(removals)) {
+      test(`${removal} removes the document`, async (t) => {
+        const tab = await open(t);
+        await remove(t, tab);
+        await eventually(async () => assert.deepEqual([tab.isRemoved, (await read(tab)).exists], [true, false]));
+      });
+    }
+
+    test("a restored document gets the later edits", async (t) => {
+      const tab = await open(t);
+      await cluster.run("backup", "create", name);
+      await save(tab, "later");
+      await drop();
+      await cluster.run("backup", "restore", name, "--keyspace", policy);
+      await save(tab, "last");
+      await stored(tab, "later");
+      assert.ok(!tab.isRemoved);
+    });
+  });
+}
