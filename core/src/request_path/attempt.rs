@@ -117,7 +117,11 @@ pub(crate) fn context_hash(request: &Request) -> u16 {
         return 0;
     };
     match basis {
-        Basis::Context(token) | Basis::Unchanged(token) if !token.is_empty() => xxh3_64(token) as u16,
+        Basis::Context(token) | Basis::Unchanged(token) | Basis::UnlessRemoved(token)
+            if !token.is_empty() =>
+        {
+            xxh3_64(token) as u16
+        }
         _ => 0,
     }
 }

@@ -321,7 +321,7 @@ impl World {
                 let context = self.decode_context(key, &reply.context)?;
                 memory.seen.dots.extend(self.history.deletes_within(key, &context.seen, self.latest_clock));
             }
-            Basis::Context(_) | Basis::Blind | Basis::Unsaid => {}
+            Basis::Context(_) | Basis::UnlessRemoved(_) | Basis::Blind | Basis::Unsaid => {}
         }
         Ok(())
     }

@@ -25,6 +25,8 @@ pub struct ApplyOptions {
     /// The client's earlier operations on the key. Each dot stands for its actor's writes up to that one. They are
     /// not signed, so they must never become part of a claim or a context.
     pub observed: Vec<Dot>,
+    /// Whether the operation's context is a condition, as in [`Basis::UnlessRemoved`](super::Basis::UnlessRemoved).
+    pub unless_removed: bool,
 }
 
 impl ApplyOptions {
@@ -45,7 +47,7 @@ impl ApplyOptions {
     pub fn protocol(&self) -> Protocol {
         if self.require_read_quorum || !self.observed.is_empty() {
             Protocol::V9
-        } else if *self != ApplyOptions::default() {
+        } else if self.ttl_ms.is_some() || self.extend_ttl || self.query.is_some() {
             Protocol::V8
         } else {
             Protocol::OLDEST

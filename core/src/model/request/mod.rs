@@ -277,6 +277,15 @@ pub struct Scan {
 }
 
 impl Operation {
+    /// Returns whether the write fails if the value that its context saw has been removed.
+    pub(crate) fn is_unless_removed(&self) -> bool {
+        match self {
+            Operation::Put { basis, .. } => matches!(basis, Basis::UnlessRemoved(_)),
+            Operation::Apply { options, .. } => options.unless_removed,
+            _ => false,
+        }
+    }
+
     /// Returns whether the operation changes the key.
     pub fn is_write(&self) -> bool {
         matches!(
@@ -347,6 +356,9 @@ pub enum Basis {
     /// The key must have no value: the put is rejected if R replicas hold one. Not supported in lattice
     /// keyspaces.
     Absent,
+    /// Like `Context`, but the write is rejected if the value that the token saw was deleted or has expired. Only for
+    /// lattice keyspaces.
+    UnlessRemoved(Bytes),
     /// A deliberate blind write.
     Blind,
     /// Unspecified. The write is rejected if the policy requires a context.
@@ -354,7 +366,7 @@ pub enum Basis {
 }
 
 impl Basis {
-    /// Returns whether the write is conditional.
+    /// Returns whether the write has a condition that any concurrent write breaks.
     pub fn is_condition(&self) -> bool {
         matches!(self, Basis::Unchanged(_) | Basis::Absent)
     }

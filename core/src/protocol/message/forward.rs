@@ -29,6 +29,9 @@ const SIBLINGS_MAX: usize = 1 << 18;
 const MAY_BE_RETRY: u8 = 0x80;
 /// A flag in the same byte, which says that `store_by_ms` follows the deadline. It needs protocol 9.
 const HAS_STORE_BY: u8 = 0x40;
+/// Precedes the context of a write with `unless_removed`. No token starts with it, so a node that lacks the condition
+/// decodes the request, and refuses it.
+const UNLESS_REMOVED: u8 = 0x80;
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     b.bytes(request.keyspace.as_bytes());
@@ -101,7 +104,10 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
                 _ => 4,
             });
             b.bytes(op);
-            put_optional(b, context.as_ref());
+            match context {
+                Some(token) if options.unless_removed => put_optional(b, Some(&with_condition(token))),
+                _ => put_optional(b, context.as_ref()),
+            }
             b.put_slice(&request_id.0);
             if protocol >= Protocol::V8 {
                 b.varint(options.ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
@@ -213,12 +219,7 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
             merge: if matches!(kind, 13 | 14) { read_options(r)? } else { MergeOptions::default() },
         },
         3 => Operation::Delete { basis: read_basis(r)?, request_id: RequestId(r.array("request id")?) },
-        kind @ (4 | 15 | 18) => Operation::Apply {
-            op: r.bytes("operation")?,
-            context: read_optional(r)?,
-            request_id: RequestId(r.array("request id")?),
-            options: if kind == 4 { ApplyOptions::default() } else { read_apply_options(r, kind == 18)? },
-        },
+        kind @ (4 | 15 | 18) => read_apply(r, kind)?,
         5 => Operation::Query { path: r.bytes("path")?, at_least: read_optional(r)?.into_iter().collect() },
         7 => Operation::Get { want: read_want(r)?, at_least: read_contexts(r)? },
         8 => Operation::Query { path: r.bytes("path")?, at_least: read_contexts(r)? },
@@ -271,6 +272,27 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
     })
 }
 
+fn with_condition(token: &Bytes) -> Bytes {
+    let mut encoded = vec![UNLESS_REMOVED];
+    encoded.extend_from_slice(token);
+    Bytes::from(encoded)
+}
+
+/// Returns the token of a context that [`with_condition`] has encoded.
+fn conditional_token(encoded: &Bytes) -> Option<Bytes> {
+    encoded.starts_with(&[UNLESS_REMOVED]).then(|| encoded.slice(1..))
+}
+
+fn read_apply(r: &mut Reader, kind: u8) -> Result<Operation, Malformed> {
+    let op = r.bytes("operation")?;
+    let context = read_optional(r)?;
+    let request_id = RequestId(r.array("request id")?);
+    let mut options = if kind == 4 { ApplyOptions::default() } else { read_apply_options(r, kind == 18)? };
+    let conditional = context.as_ref().and_then(conditional_token);
+    options.unless_removed = conditional.is_some();
+    Ok(Operation::Apply { op, context: conditional.or(context), request_id, options })
+}
+
 fn read_apply_options(r: &mut Reader, is_v9: bool) -> Result<ApplyOptions, Malformed> {
     Ok(ApplyOptions {
         ttl_ms: r.varint("ttl")?.checked_sub(1),
@@ -278,6 +300,7 @@ fn read_apply_options(r: &mut Reader, is_v9: bool) -> Result<ApplyOptions, Malfo
         query: read_optional(r)?,
         require_read_quorum: is_v9 && r.flag("require read quorum")?,
         observed: if is_v9 { read_dots(r)? } else { Vec::new() },
+        unless_removed: false,
     })
 }
 
@@ -331,6 +354,7 @@ fn put_basis(b: &mut BytesMut, basis: &Basis) {
             b.bytes(token);
         }
         Basis::Absent => b.put_u8(4),
+        Basis::UnlessRemoved(token) => put_basis(b, &Basis::Context(with_condition(token))),
     }
 }
 
@@ -338,7 +362,13 @@ fn read_basis(r: &mut Reader) -> Result<Basis, Malformed> {
     match r.u8("basis")? {
         0 => Ok(Basis::Unsaid),
         1 => Ok(Basis::Blind),
-        2 => Ok(Basis::Context(r.bytes("context")?)),
+        2 => {
+            let encoded = r.bytes("context")?;
+            match conditional_token(&encoded) {
+                Some(token) => Ok(Basis::UnlessRemoved(token)),
+                None => Ok(Basis::Context(encoded)),
+            }
+        }
         3 => Ok(Basis::Unchanged(r.bytes("context")?)),
         4 => Ok(Basis::Absent),
         _ => Err(Malformed("basis")),
@@ -710,6 +740,22 @@ mod tests {
             put_request(&mut encoded, &request);
             assert_eq!(read_request(&mut Reader::new(encoded.freeze())), Ok(request));
         }
+    }
+
+    #[test]
+    fn unless_removed_travels_in_the_context() {
+        let (token, request_id) = (Bytes::from_static(b"token"), RequestId([1; 16]));
+        let (basis, mut encoded) = (Basis::UnlessRemoved(token.clone()), BytesMut::new());
+        put_basis(&mut encoded, &basis);
+        assert_eq!(encoded[0], 2);
+        assert_eq!(read_basis(&mut Reader::new(encoded.split().freeze())), Ok(basis));
+
+        let options = ApplyOptions { unless_removed: true, ..ApplyOptions::default() };
+        assert_eq!(options.protocol(), Protocol::OLDEST);
+        let operation = Operation::Apply { op: "+1".into(), context: Some(token), request_id, options };
+        let request = Request::strict("k".into(), "key".into(), Level::One, operation);
+        put_request(&mut encoded, &request);
+        assert_eq!(read_request(&mut Reader::new(encoded.freeze())), Ok(request));
     }
 
     #[test]

@@ -179,7 +179,7 @@ impl Condition {
             Basis::Blind => Ok(Condition::Always),
             Basis::Absent => Ok(Condition::Absent),
             Basis::Unsaid => Err(Problem::ContextRequired),
-            Basis::Context(token) | Basis::Unchanged(token) => {
+            Basis::Context(token) | Basis::Unchanged(token) | Basis::UnlessRemoved(token) => {
                 let context = cluster_view.verify_context_token(target, token)?;
                 Ok(match context.seen.spans().first() {
                     Some(span) if !context.saw_no_value() => {

@@ -107,7 +107,9 @@ fn check_contexts(tokens: &[Bytes]) -> Result<(), Problem> {
 
 fn check_basis(basis: &Basis) -> Result<(), Problem> {
     match basis {
-        Basis::Context(token) | Basis::Unchanged(token) => limit("context", token.len(), CONTEXT_BYTES_MAX),
+        Basis::Context(token) | Basis::Unchanged(token) | Basis::UnlessRemoved(token) => {
+            limit("context", token.len(), CONTEXT_BYTES_MAX)
+        }
         Basis::Absent | Basis::Blind | Basis::Unsaid => Ok(()),
     }
 }

@@ -154,6 +154,7 @@ impl Coordinator {
         };
         check_restore(ctx, &entry, origin, &request.operation)?;
         check_answers_queries(cluster_view, &entry, &request.operation)?;
+        check_unless_removed(&entry.settings.policy, &request.operation)?;
         if let Operation::Changes(changes) = request.operation {
             return self.follow_feed(ctx, cluster_view, origin, entry, changes, deadline);
         }
@@ -367,6 +368,14 @@ fn check_admission(
     let cost = load::cost(&request.operation);
     ctx.load().admit(now, cost, config).inspect_err(|_| ctx.counters.shed += 1)?;
     Ok((cost, now.after(timeout)))
+}
+
+fn check_unless_removed(policy: &Policy, operation: &Operation) -> Result<(), Problem> {
+    if operation.is_unless_removed() && !matches!(policy, Policy::Lattice(_)) {
+        let reason = "needs a lattice keyspace".to_owned();
+        return Err(Problem::InvalidArgument { field: "unless_removed", reason });
+    }
+    Ok(())
 }
 
 /// Refuses a scan, watch or feed with a query, unless the keyspace has a replicated type.

@@ -101,7 +101,7 @@ pub(super) fn context_of(
             Err(Problem::InvalidArgument { field: "if_absent", reason })
         }
         Basis::Absent => Ok(None),
-        Basis::Context(token) | Basis::Unchanged(token) => {
+        Basis::Context(token) | Basis::Unchanged(token) | Basis::UnlessRemoved(token) => {
             // Any timestamp is accepted, because only nodes create contexts. A client that saw one far in the
             // future writes above it.
             let context = cluster_view.verify_context_token(target, token)?;

@@ -61,7 +61,10 @@ pub(crate) fn get(get: v1::GetRequest) -> Result<Request, Problem> {
 
 pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
     let operation = Operation::Put {
-        basis: basis(put.context, put.blind, put.if_unchanged_since, put.if_absent)?,
+        basis: match basis(put.context, put.blind, put.if_unchanged_since, put.if_absent)? {
+            Basis::Context(token) if put.unless_removed => Basis::UnlessRemoved(token),
+            other => other,
+        },
         request_id: ids.of(&put.request_id)?,
         content_type: (!put.content_type.is_empty()).then(|| Bytes::from(put.content_type)),
         value: put.value,
@@ -123,6 +126,7 @@ pub(crate) fn apply(apply: v1::ApplyRequest, ids: &UserIds<'_>) -> Result<Reques
         extend_ttl: apply.extend_ttl,
         query: apply.query,
         require_read_quorum: apply.require_read_quorum,
+        unless_removed: apply.unless_removed,
         observed: observed
             .iter()
             .map(|dot| Dot { actor: ActorId(dot.actor), counter: dot.counter })

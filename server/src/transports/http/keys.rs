@@ -105,6 +105,11 @@ pub(super) const REQUIRE_READ_QUORUM: &Param = &query(
     Kind::Flag,
     "Fails unless the operation can read R primaries first. Otherwise it succeeds with `missed_read_quorum`.",
 );
+pub(super) const UNLESS_REMOVED: &Param = &query(
+    "unless_removed",
+    Kind::Flag,
+    "In a lattice keyspace, fails if the value that the context saw was deleted or has expired.",
+);
 pub(super) const OBSERVED: &Param = &Param {
     name: "observed",
     place: Place::Repeated,
@@ -431,6 +436,7 @@ impl KeyWrite<'_> {
                     base: self.body.base.clone(),
                     can_send_base: args.flag(CAN_SEND_BASE),
                     refuse_overlap: args.flag(REFUSE_OVERLAP),
+                    unless_removed: args.flag(UNLESS_REMOVED),
                     ttl_ms: args.number(TTL),
                     expires_at_ms: args.number(EXPIRES_AT),
                     context,
@@ -505,6 +511,7 @@ impl KeyWrite<'_> {
                     retry_of_ms_ago,
                     may_be_retry,
                     require_read_quorum: args.flag(REQUIRE_READ_QUORUM),
+                    unless_removed: args.flag(UNLESS_REMOVED),
                     until: None,
                     observed: args.all(OBSERVED).map(|text| observed_dot(&text)).collect::<Result<_, _>>()?,
                 };

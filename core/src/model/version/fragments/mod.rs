@@ -150,6 +150,18 @@ impl Fragments {
         self.unjoined().any(touches) && !self.valid().any(touches)
     }
 
+    /// Returns whether a fragment contains any write that `context` has seen.
+    pub(crate) fn holds_any_of(&self, context: &DotSet) -> bool {
+        // After a key is collected, an actor's next span starts at zero, and so covers dots of the removed value.
+        let mut seen = context.clone();
+        for attempt in &self.attempts {
+            if !attempt.is_unreceived() && !context.contains(attempt.dot) {
+                seen = seen.minus(&DotSet::single(attempt.dot, attempt.previous));
+            }
+        }
+        self.iter().any(|fragment| fragment.claim.minus(&seen) != fragment.claim)
+    }
+
     /// Returns the total size of the values.
     pub fn size_bytes(&self) -> usize {
         self.fragments.iter().map(|fragment| fragment.value.len()).sum()

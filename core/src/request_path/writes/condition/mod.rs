@@ -52,7 +52,8 @@ impl Condition {
             Basis::Unchanged(_) if context.is_some_and(Context::saw_no_value) => Some(Condition::Absent),
             Basis::Unchanged(_) => Some(Condition::Unchanged),
             Basis::Absent => Some(Condition::Absent),
-            Basis::Context(_) | Basis::Blind | Basis::Unsaid => None,
+            // The lattice flow checks `UnlessRemoved`.
+            Basis::Context(_) | Basis::UnlessRemoved(_) | Basis::Blind | Basis::Unsaid => None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! A write to a lattice key.
 //!
 //! ```text
-//!   a put:         validate ─▶ load ─▶ commit: add an operand
+//!   a put:         validate ─▶ (`read`) ─▶ load ─▶ commit: add an operand
 //!   a delete:      load ─▶ (`read` ─▶ load) ─▶ commit: remove operands
 //!   an operation:  `read` ─▶ (probe) ─▶ load ─▶ the plugin applies it, and answers its query (`operation`)
 //! ```
@@ -50,6 +50,7 @@ impl Lattice {
     pub(super) fn step(&mut self, cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
         match input {
             Input::Start if matches!(cx.write.change, Change::Op { .. }) => Ok(read::start(cx)),
+            Input::Start if cx.write.required_value().is_some() => Ok(read::start(cx)),
             Input::Start => Ok(Step::Load),
             Input::Read(result) if matches!(cx.write.change, Change::Delete { .. }) => {
                 self.has_caught_up = true;
@@ -110,6 +111,7 @@ pub(super) fn commit(
     else {
         return Ok(Commit::Needs(Applied::NoDot));
     };
+    write.check_not_removed(&issuer.cluster_view(), draft, Millis(issued.stamp.millis))?;
     let validation_status = match write.details.unvalidated.is_some() && !mutant!(ctx, UnvalidatedJoins) {
         true => ValidationStatus::UNVALIDATED,
         false => ValidationStatus::valid(draft.target.entry.epoch),
@@ -194,6 +196,29 @@ impl Write {
     fn apply_options(&self) -> Option<&ApplyOptions> {
         let Operation::Apply { options, .. } = &self.request.as_ref()?.operation else { return None };
         Some(options)
+    }
+
+    /// Returns what a write with `unless_removed` has seen, if that includes a value.
+    fn required_value(&self) -> Option<&DotSet> {
+        let context = self.context.as_ref()?;
+        let is_required = self.request.as_ref()?.operation.is_unless_removed() && !context.saw_no_value();
+        is_required.then_some(&context.seen)
+    }
+
+    /// Checks `unless_removed`. The write's read has brought the draft up to its context.
+    fn check_not_removed(
+        &self,
+        cluster_view: &ClusterView,
+        draft: &Draft,
+        time: Millis,
+    ) -> Result<(), Problem> {
+        let (Some(seen), Some(state)) = (self.required_value(), draft.state()) else { return Ok(()) };
+        let KeyState::Lattice(fragments) = state else { unreachable!("a keyspace has one kind") };
+        if fragments.live_at(time).holds_any_of(seen) {
+            return Ok(());
+        }
+        let context = cluster_view.context_token_for_state(&self.target, state, time);
+        Err(Problem::Changed { context, is_conclusive: false })
     }
 
     /// Records the request of a write that has just been added to `fragments`. An assigned id has no retries.

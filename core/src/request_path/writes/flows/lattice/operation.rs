@@ -67,6 +67,7 @@ impl Lattice {
         };
         // The write's timestamp may be ahead of the clock, and will be the state's.
         let time = live.time(wall).max(Millis(issued.stamp.millis));
+        write.check_not_removed(&issuer.cluster_view(), draft, time)?;
         let is_checkpoint = matches!(write.change, Change::Checkpoint { .. });
         let shown = live.valid().find(|fragment| is_checkpoint || !fragment.is_expired(time));
         let applying = Applying {

@@ -1,6 +1,6 @@
 //! Scenario tests of lattice writes that are retried across a network partition.
 
-use crate::base::id::{Dot, RequestId};
+use crate::base::id::{ActorId, Dot, RequestId};
 use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Policy, Settings};
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginOperation};
@@ -8,7 +8,8 @@ use crate::model::request::{
     ApplyOptions, Basis, Level, MergeOptions, Operation, Outcome, Problem, Request, Sloppiness, WriteReply,
 };
 use crate::model::target::Target;
-use crate::model::version::fragments::LATEST_WRITES_MAX;
+use crate::model::version::fragments::{LATEST_WRITES_MAX, StoredAttempt};
+use crate::model::version::{DotSet, FragmentValue, Fragments, Stamp, ValidationStatus};
 use crate::protocol::event::Effect;
 use crate::protocol::message::Message;
 use crate::scenario::*;
@@ -272,6 +273,63 @@ fn a_missed_read_quorum_is_reported() {
         assert_eq!(healed(&mut cluster), ["w1 w2"]);
         assert!(retry(&mut cluster, second, add(2)).missed_read_quorum, "the retry is not applied again");
     }
+}
+
+fn unless_removed(mut operation: Operation, token: &Bytes) -> Operation {
+    match &mut operation {
+        Operation::Put { basis, .. } => *basis = Basis::UnlessRemoved(token.clone()),
+        Operation::Apply { context, options, .. } => {
+            *context = Some(token.clone());
+            options.unless_removed = true;
+        }
+        other => panic!("{other:?}"),
+    }
+    operation
+}
+
+#[test]
+fn a_removed_value_refuses_late_writes() {
+    for semantics in [DeleteSemantics::UpdateWins, DeleteSemantics::DeleteWins] {
+        for write in [put, add] {
+            let (mut cluster, [first, second, _], fallback) = cluster_with(semantics);
+            let seen = wrote(attempt(&mut cluster, first, add(1))).context;
+            let guarded = |number: usize| unless_removed(write(number), &seen);
+            wrote(attempt(&mut cluster, first, add(2)));
+            let applied = wrote(attempt(&mut cluster, first, guarded(3)));
+            let all = wrote(attempt(&mut cluster, first, add(4))).context;
+            wrote(attempt(&mut cluster, second, delete(all)));
+            assert_eq!(retry(&mut cluster, first, guarded(3)).dot, applied.dot);
+
+            let late = attempt(&mut cluster, fallback, guarded(5));
+            assert!(matches!(late, Outcome::Failed(Problem::Changed { .. })), "{late:?}");
+            wrote(attempt(&mut cluster, first, add(6)));
+            let late = attempt(&mut cluster, second, guarded(7));
+            assert!(matches!(late, Outcome::Failed(Problem::Changed { .. })), "{late:?}");
+            assert_eq!(healed(&mut cluster), ["w6"]);
+        }
+    }
+}
+
+#[test]
+fn a_collected_value_differs_from_its_successor() {
+    let dot = |counter| Dot { actor: ActorId(1), counter };
+    let mut successor = Fragments::default();
+    successor.put(
+        dot(9),
+        0,
+        Stamp::default(),
+        FragmentValue::new("new".into(), ValidationStatus::UNVALIDATED),
+    );
+    successor.remember(StoredAttempt {
+        dot: dot(9),
+        previous: 0,
+        request: 1,
+        expires_at: None,
+        is_retry: false,
+        missed_read_quorum: false,
+    });
+    assert!(!successor.holds_any_of(&DotSet::single(dot(5), 0)));
+    assert!(successor.holds_any_of(&successor.seen()));
 }
 
 #[test]
