@@ -1998,7 +1998,9 @@ type PutRequest struct {
 	// Set if `request_id` may have been sent before at an unknown time, for example by a process that crashed.
 	// The write then goes to the key's first live primary, so that its attempts meet at one node. An atomic key that
 	// may have forgotten the first attempt answers a put with a context with `Uncertain` instead of `Changed`.
-	MayBeRetry    bool `protobuf:"varint,20,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
+	MayBeRetry bool `protobuf:"varint,20,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
+	// Only for lattice keyspaces; see `ApplyRequest.unless_removed`. Such a put reads first, like an operation.
+	UnlessRemoved bool `protobuf:"varint,21,opt,name=unless_removed,json=unlessRemoved,proto3" json:"unless_removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2169,6 +2171,13 @@ func (x *PutRequest) GetRefuseOverlap() bool {
 func (x *PutRequest) GetMayBeRetry() bool {
 	if x != nil {
 		return x.MayBeRetry
+	}
+	return false
+}
+
+func (x *PutRequest) GetUnlessRemoved() bool {
+	if x != nil {
+		return x.UnlessRemoved
 	}
 	return false
 }
@@ -2523,7 +2532,14 @@ type ApplyRequest struct {
 	// The dots of the client's earlier operations on this key: the highest of each actor, and at most 16. A removal
 	// then takes what they added, even at a node that has yet to receive them. Unlike `context`, they neither restrict
 	// the operation nor make it fail. Ignored if `context` is set.
-	Observed      []*Dot `protobuf:"bytes,17,rep,name=observed,proto3" json:"observed,omitempty"`
+	Observed []*Dot `protobuf:"bytes,17,rep,name=observed,proto3" json:"observed,omitempty"`
+	// Fails with `Changed` if the value that `context` saw was deleted or has expired, even if the key has a new one.
+	// Once the tombstone has been collected, it fails with `Stale`, which has other causes too. Ignored without a
+	// context that saw a value. A concurrent delete follows the keyspace's rule.
+	//
+	// A node of an earlier release ignores this field. If the write is forwarded to such a node, it fails with
+	// `InvalidContext` and `REASON_MALFORMED`.
+	UnlessRemoved bool `protobuf:"varint,18,opt,name=unless_removed,json=unlessRemoved,proto3" json:"unless_removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2668,6 +2684,13 @@ func (x *ApplyRequest) GetObserved() []*Dot {
 		return x.Observed
 	}
 	return nil
+}
+
+func (x *ApplyRequest) GetUnlessRemoved() bool {
+	if x != nil {
+		return x.UnlessRemoved
+	}
+	return false
 }
 
 type QueryRequest struct {
@@ -7077,7 +7100,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04lastB\a\n" +
-	"\x05frame\"\xb7\x05\n" +
+	"\x05frame\"\xde\x05\n" +
 	"\n" +
 	"PutRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -7103,7 +7126,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\rcan_send_base\x18\x12 \x01(\bR\vcanSendBase\x12%\n" +
 	"\x0erefuse_overlap\x18\x13 \x01(\bR\rrefuseOverlap\x12 \n" +
 	"\fmay_be_retry\x18\x14 \x01(\bR\n" +
-	"mayBeRetryB\t\n" +
+	"mayBeRetry\x12%\n" +
+	"\x0eunless_removed\x18\x15 \x01(\bR\runlessRemovedB\t\n" +
 	"\a_ttl_msB\a\n" +
 	"\x05_baseB\x10\n" +
 	"\x0e_expires_at_ms\"\xe9\x04\n" +
@@ -7149,7 +7173,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	" \x01(\fR\x10ifUnchangedSince\x12\x19\n" +
 	"\bsort_key\x18\v \x01(\fR\asortKey\x12 \n" +
 	"\fmay_be_retry\x18\f \x01(\bR\n" +
-	"mayBeRetry\"\xaa\x04\n" +
+	"mayBeRetry\"\xd1\x04\n" +
 	"\fApplyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
@@ -7170,7 +7194,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\fmay_be_retry\x18\x0f \x01(\bR\n" +
 	"mayBeRetry\x12.\n" +
 	"\x13require_read_quorum\x18\x10 \x01(\bR\x11requireReadQuorum\x12-\n" +
-	"\bobserved\x18\x11 \x03(\v2\x11.merganser.v1.DotR\bobservedB\t\n" +
+	"\bobserved\x18\x11 \x03(\v2\x11.merganser.v1.DotR\bobserved\x12%\n" +
+	"\x0eunless_removed\x18\x12 \x01(\bR\runlessRemovedB\t\n" +
 	"\a_ttl_msB\b\n" +
 	"\x06_query\"\xe9\x01\n" +
 	"\fQueryRequest\x12\x1a\n" +

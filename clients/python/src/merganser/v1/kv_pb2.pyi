@@ -249,7 +249,7 @@ class GetFrame(_message.Message):
     def __init__(self, header: _Optional[_Union[GetReply, _Mapping]] = ..., chunk: _Optional[_Union[GetFrame.Chunk, _Mapping]] = ...) -> None: ...
 
 class PutRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms", "can_send_base", "refuse_overlap", "may_be_retry")
+    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms", "can_send_base", "refuse_overlap", "may_be_retry", "unless_removed")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -270,6 +270,7 @@ class PutRequest(_message.Message):
     CAN_SEND_BASE_FIELD_NUMBER: _ClassVar[int]
     REFUSE_OVERLAP_FIELD_NUMBER: _ClassVar[int]
     MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
+    UNLESS_REMOVED_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     value: bytes
@@ -290,7 +291,8 @@ class PutRequest(_message.Message):
     can_send_base: bool
     refuse_overlap: bool
     may_be_retry: bool
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ..., may_be_retry: bool = ...) -> None: ...
+    unless_removed: bool
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ..., may_be_retry: bool = ..., unless_removed: bool = ...) -> None: ...
 
 class PatchRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "may_be_retry")
@@ -363,7 +365,7 @@ class DeleteRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., may_be_retry: bool = ...) -> None: ...
 
 class ApplyRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key", "ttl_ms", "extend_ttl", "query", "retry_of_ms_ago", "may_be_retry", "require_read_quorum", "observed")
+    __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key", "ttl_ms", "extend_ttl", "query", "retry_of_ms_ago", "may_be_retry", "require_read_quorum", "observed", "unless_removed")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     OP_FIELD_NUMBER: _ClassVar[int]
@@ -380,6 +382,7 @@ class ApplyRequest(_message.Message):
     MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
     REQUIRE_READ_QUORUM_FIELD_NUMBER: _ClassVar[int]
     OBSERVED_FIELD_NUMBER: _ClassVar[int]
+    UNLESS_REMOVED_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     op: bytes
@@ -396,7 +399,8 @@ class ApplyRequest(_message.Message):
     may_be_retry: bool
     require_read_quorum: bool
     observed: _containers.RepeatedCompositeFieldContainer[Dot]
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., extend_ttl: bool = ..., query: _Optional[bytes] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: bool = ..., require_read_quorum: bool = ..., observed: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ...) -> None: ...
+    unless_removed: bool
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., extend_ttl: bool = ..., query: _Optional[bytes] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: bool = ..., require_read_quorum: bool = ..., observed: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ..., unless_removed: bool = ...) -> None: ...
 
 class QueryRequest(_message.Message):
     __slots__ = ("keyspace", "key", "path", "read", "timeout_ms", "context", "at_least", "sort_key")

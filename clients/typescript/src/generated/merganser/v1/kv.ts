@@ -193,6 +193,7 @@ export interface PutRequest {
   canSendBase: boolean;
   refuseOverlap: boolean;
   mayBeRetry: boolean;
+  unlessRemoved: boolean;
 }
 
 export interface PatchRequest {
@@ -252,6 +253,7 @@ export interface ApplyRequest {
   mayBeRetry: boolean;
   requireReadQuorum: boolean;
   observed: Dot[];
+  unlessRemoved: boolean;
 }
 
 export interface QueryRequest {
@@ -2224,6 +2226,7 @@ function createBasePutRequest(): PutRequest {
     canSendBase: false,
     refuseOverlap: false,
     mayBeRetry: false,
+    unlessRemoved: false,
   };
 }
 
@@ -2297,6 +2300,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.mayBeRetry !== false) {
       writer.uint32(160).bool(message.mayBeRetry);
+    }
+    if (message.unlessRemoved !== false) {
+      writer.uint32(168).bool(message.unlessRemoved);
     }
     return writer;
   },
@@ -2474,6 +2480,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.mayBeRetry = reader.bool();
             continue;
           }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.unlessRemoved = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2519,6 +2533,7 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.canSendBase = object.canSendBase ?? false;
     message.refuseOverlap = object.refuseOverlap ?? false;
     message.mayBeRetry = object.mayBeRetry ?? false;
+    message.unlessRemoved = object.unlessRemoved ?? false;
     return message;
   },
 };
@@ -3001,6 +3016,7 @@ function createBaseApplyRequest(): ApplyRequest {
     mayBeRetry: false,
     requireReadQuorum: false,
     observed: [],
+    unlessRemoved: false,
   };
 }
 
@@ -3059,6 +3075,9 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
     }
     for (const v of message.observed) {
       Dot.encode(v!, writer.uint32(138).fork()).join();
+    }
+    if (message.unlessRemoved !== false) {
+      writer.uint32(144).bool(message.unlessRemoved);
     }
     return writer;
   },
@@ -3204,6 +3223,14 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
             message.observed.push(Dot.decode(reader, reader.uint32()));
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.unlessRemoved = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3243,6 +3270,7 @@ export const ApplyRequest: MessageFns<ApplyRequest> = {
     message.mayBeRetry = object.mayBeRetry ?? false;
     message.requireReadQuorum = object.requireReadQuorum ?? false;
     message.observed = object.observed?.map((e) => Dot.fromPartial(e)) || [];
+    message.unlessRemoved = object.unlessRemoved ?? false;
     return message;
   },
 };
