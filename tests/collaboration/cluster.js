@@ -35,10 +35,10 @@ export async function startCluster() {
     addresses,
     db,
     /** Creates the keyspaces that a gateway uses. That of the documents has the name of its policy. */
-    async createKeyspaces(policy) {
+    async createKeyspaces(policy, settings) {
       const options = { ifAbsent: true, timeoutMs: PATIENCE_MS };
       await db.createKeyspace("relay", { policy: "lww" }, options);
-      await db.createKeyspace(policy, { policy, deleteSemantics: "delete-wins" }, options);
+      await db.createKeyspace(policy, { policy, ...settings }, options);
     },
     run: (...words) => promisify(execFile)(program, ["--node", addresses, "--tls", "none", ...words], { cwd }),
     async kill(...names) {

@@ -87,19 +87,35 @@ const OPEN = {
   },
 };
 
+/** Returns a value that is too large for an operation. */
+const largeValue = () => new Uint8Array(randomBytes(100_000));
+
+/** The manual's recipe, which can start from an earlier read. */
+async function deleteDocument(keyspace, name, entry) {
+  const options = { read: "all", write: "all", strict: true };
+  entry ??= await keyspace.get(name, options);
+  for (let attempt = 0; entry.exists && attempt < 10; attempt++) {
+    await entry.delete(options);
+    entry = await keyspace.get(name, options);
+  }
+  assert.ok(!entry.exists);
+}
+
 /** Runs `action` while the next save is on its way, and returns once the cluster has answered that save. */
-async function overtakeSave(t, tab, action) {
+async function overtakeSave(t, tab, action, method = "apply") {
   const { promise, resolve } = Promise.withResolvers();
-  const { mock } = t.mock.method(Keyspace.prototype, "apply", function (key, operation, options) {
+  const send = Keyspace.prototype[method];
+  const { mock } = t.mock.method(Keyspace.prototype, method, function (key, operation, options) {
+    if (this.name === "relay") return send.call(this, key, operation, options);
     mock.restore();
     // A gateway cannot abort what it has sent.
     const { signal } = new AbortController();
     const acting = action();
-    const saving = acting.then(() => this.apply(key, operation, { ...options, signal }));
+    const saving = acting.then(() => send.call(this, key, operation, { ...options, signal }));
     resolve(Promise.allSettled([saving]).then(() => acting));
     return saving;
   });
-  tab.set("late", 1);
+  tab.set("late", method === "put" ? largeValue() : 1);
   await promise;
 }
 
@@ -126,14 +142,50 @@ for (const { name, policy } of LIBRARIES) {
       return tab;
     };
 
+    const deleteKey = (tab, entry) => deleteDocument(cluster.db.keyspace(policy), tab.name, entry);
+    const gone = (tab) =>
+      eventually(async () => assert.deepEqual([tab.isRemoved, (await read(tab)).exists], [true, false]));
+
+    for (const deleteSemantics of ["delete-wins", "update-wins"]) {
+      describe(deleteSemantics, () => {
+        before(async () => {
+          await drop();
+          await cluster.createKeyspaces(policy, { deleteSemantics });
+        });
+
+        test("a delete whose read missed a save removes the document", async (t) => {
+          const tab = await open(t);
+          const entry = await read(tab);
+          await save(tab, "missed", largeValue());
+          await deleteKey(tab, entry);
+          await gone(tab);
+        });
+
+        for (const method of ["apply", "put"]) {
+          test(`a late ${method} does not undo a delete`, async (t) => {
+            const tab = await open(t);
+            await overtakeSave(t, tab, () => deleteKey(tab), method);
+            await gone(tab);
+          });
+
+          // In automerge-repo the name is the identity, so a new document has a new one.
+          if (policy !== "yjs") continue;
+          test(`a late ${method} stays out of a new document`, async (t) => {
+            const [tab, successor] = [await open(t), yjsTab()];
+            successor.set("successor", 1);
+            const reuseName = async () => {
+              await deleteKey(tab);
+              await cluster.db.keyspace(policy).join(tab.name, Y.encodeStateAsUpdate(successor.doc));
+            };
+            await overtakeSave(t, tab, reuseName, method);
+            await eventually(async () => assert.ok(tab.isRemoved));
+            assert.deepEqual(tab.fieldsOf((await read(tab)).value), { successor: 1 });
+          });
+        }
+      });
+    }
+
     const removals = {
-      "a delete before a save": (t, tab) => overtakeSave(t, tab, async () => (await read(tab)).delete()),
-      "a delete whose read missed a save": async (_, tab) => {
-        const entry = await read(tab);
-        // This one is too large for an operation.
-        await save(tab, "missed", new Uint8Array(randomBytes(100_000)));
-        await entry.delete();
-      },
       "a truncation": truncate,
       "a truncation before a save": (t, tab) => overtakeSave(t, tab, truncate),
       "a drop": async () => {
@@ -145,7 +197,7 @@ for (const { name, policy } of LIBRARIES) {
       test(`${removal} removes the document`, async (t) => {
         const tab = await open(t);
         await remove(t, tab);
-        await eventually(async () => assert.deepEqual([tab.isRemoved, (await read(tab)).exists], [true, false]));
+        await gone(tab);
       });
     }
 

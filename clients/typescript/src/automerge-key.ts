@@ -172,13 +172,16 @@ export class AutomergeKey {
 
   #apply(operation: Uint8Array, remote: Status, options: Options | undefined): Promise<Written> {
     if (!this.#mustExist(remote)) return this.#keyspace.apply(this.#key, operation, options);
-    return amend(this.#keyspace, this.#key, operation, { ...options, context: remote.context });
+    return amend((unlessRemoved) =>
+      this.#keyspace.apply(this.#key, operation, { ...options, context: remote.context, unlessRemoved }),
+    );
   }
 
-  /** The context keeps a put out of a truncated keyspace. After a delete, its changes lack their dependencies. */
   #put(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<Written> {
     if (!this.#mustExist(remote)) return this.#keyspace.join(this.#key, chunks, options);
-    return this.#keyspace.put(this.#key, chunks, { ...options, context: remote.context });
+    return amend((unlessRemoved) =>
+      this.#keyspace.put(this.#key, chunks, { ...options, context: remote.context, unlessRemoved }),
+    );
   }
 
   #mustExist({ heads }: Status): boolean {

@@ -168,7 +168,7 @@ export class Room {
   }
 
   async #start(): Promise<void> {
-    await this.#gateway.checkKeyspaces();
+    await this.#gateway.checkRelay();
     this.#stop.signal.throwIfAborted();
     this.#relay = new ReplicaRelay(this.#gateway, this.#name, this.#replica, (message) =>
       this.#send(cbor.decode<object>(message)),

@@ -29,7 +29,7 @@ export type BatchWrite =
   | ({ delete: Key } & DeleteBasis)
   | ({ apply: Key; operation: Bytes } & Pick<
       ApplyOptions,
-      "context" | "ttlMs" | "extendTtl" | "query" | "requireReadQuorum" | "observed"
+      "context" | "ttlMs" | "extendTtl" | "query" | "requireReadQuorum" | "observed" | "unlessRemoved"
     >);
 
 /** A write of a batch whose id the caller may choose. */

@@ -1,7 +1,6 @@
 // What the adapters for all collaboration libraries share: their limits, their options, and the checks of them.
 
 import { InvalidArgument } from "./errors.js";
-import { DeleteSemantics } from "./generated/merganser/v1/keyspaces.js";
 import { Keyspace } from "./keyspace.js";
 
 /** A save costs the nodes as much as the document is large, however small the edit. */
@@ -23,7 +22,7 @@ export class Gateway {
   readonly documents: Keyspace;
   readonly relay: Keyspace;
   readonly #onError: NonNullable<GatewayOptions["onError"]>;
-  #check: Promise<void> | undefined;
+  #relayCheck: Promise<void> | undefined;
 
   constructor(options: GatewayOptions) {
     for (const name of ["documents", "relay"] as const) {
@@ -38,11 +37,11 @@ export class Gateway {
   }
 
   /** Fails unless `relay` is an `lww` keyspace. Only a success is remembered. */
-  async checkKeyspaces(): Promise<void> {
+  async checkRelay(): Promise<void> {
     try {
-      await (this.#check ??= checkSettings(this));
+      await (this.#relayCheck ??= requireLww(this.relay));
     } catch (error) {
-      this.#check = undefined;
+      this.#relayCheck = undefined;
       throw error;
     }
   }
@@ -55,21 +54,10 @@ export class Gateway {
   }
 }
 
-async function checkSettings({ documents, relay }: Gateway): Promise<void> {
+async function requireLww(relay: Keyspace): Promise<void> {
   const policy = (await relay.settings())?.policy;
-  if (policy !== "lww") {
-    throw new InvalidArgument(`the relay keyspace ${relay.name} has the policy ${policy}, but needs lww`);
-  }
-  if (await isDeleteWins(documents)) return;
-  process.emitWarning(
-    `a document in ${documents.name} survives a delete while it is being edited; ` +
-      `run \`merganser keyspace set ${documents.name} --delete delete-wins\``,
-    "MerganserWarning",
-  );
-}
-
-export async function isDeleteWins(keyspace: Keyspace): Promise<boolean> {
-  return (await keyspace.settings())?.deleteSemantics === DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS;
+  if (policy === "lww") return;
+  throw new InvalidArgument(`the relay keyspace ${relay.name} has the policy ${policy}, but needs lww`);
 }
 
 function log(error: unknown, document: string): void {

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { wait } from "./abort.js";
 import type { Entry } from "./entry.js";
 import { Changed, Closed, InvalidContext, Stale, Unavailable, Unresolved } from "./errors.js";
-import { type Gateway, isDeleteWins } from "./gateway.js";
+import type { Gateway } from "./gateway.js";
 import { parseJson } from "./json.js";
 import type { PutOptions, QueryOptions } from "./options.js";
 import { partitionOf } from "./relay.js";
@@ -45,7 +45,6 @@ export interface Seen {
 
 export interface KeyState extends Seen {
   context: Uint8Array;
-  exists: boolean;
   unresolved: string | undefined;
 }
 
@@ -126,19 +125,7 @@ export class Identity {
 
   async #finish(): Promise<void> {
     await this.#recording;
-    if (this.#generation === undefined) return;
-    await this.check();
-    if (this.#record.generation > this.#generation) await this.#deleteRemains();
-  }
-
-  /** A late write that `amend` cannot guard leaves edits without their history. Anything readable may be new. */
-  async #deleteRemains(): Promise<void> {
-    const { exists, ids, context, unresolved } = await this.#read();
-    if (!exists || ids.length > 0 || unresolved !== undefined) return;
-    const documents = this.#gateway.documents.with({ signal: this.#stop.signal });
-    // Such a delete would also remove a new document that is being saved right now.
-    if (await isDeleteWins(documents)) return;
-    await documents.delete(this.#name, { context });
+    if (this.#generation !== undefined) await this.check();
   }
 
   #recordSoon(): void {

@@ -149,6 +149,11 @@ export interface ApplyOptions extends WriteOptions {
    */
   requireReadQuorum?: boolean;
   /**
+   * Fails with `Changed` if the value that `context` saw was deleted or has expired, even if the key has a new one.
+   * Once the tombstone has been collected, it fails with `Stale`.
+   */
+  unlessRemoved?: boolean;
+  /**
    * The dots of earlier operations on this key. A removal takes what they added, even at a node that has yet to
    * receive them. The client adds those of its own operations.
    */
@@ -176,6 +181,8 @@ export type DeleteBasis =
 export type PutBasis = (DeleteBasis | { ifAbsent: true }) & {
   /** The value that was read or put with the context, if that result had `acceptsBase`. `Entry.put` supplies it. */
   base?: Bytes;
+  /** Only for lattice keyspaces; see `ApplyOptions.unlessRemoved`. */
+  unlessRemoved?: boolean;
 };
 
 export interface LeaseOptions extends CallOptions {

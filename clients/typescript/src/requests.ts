@@ -29,6 +29,7 @@ export interface Basis {
   ifUnchangedSince?: Uint8Array;
   blind?: boolean;
   ifAbsent?: boolean;
+  unlessRemoved?: boolean;
   base?: Bytes;
 }
 
@@ -85,6 +86,7 @@ export function put(target: Target, value: Bytes, options: PutOptions & Basis): 
     expiresAtMs: options.expiresAtMs,
     canSendBase: false,
     refuseOverlap: options.refuseOverlap === true,
+    unlessRemoved: options.unlessRemoved === true,
     timeoutMs: 0,
     until: undefined,
     retryOfMsAgo: 0n,
@@ -159,6 +161,7 @@ export function apply(target: Target, operation: Bytes, options: ApplyOptions, o
     extendTtl: options.extendTtl === true,
     query: optionalQuery(options.query),
     requireReadQuorum: options.requireReadQuorum === true,
+    unlessRemoved: options.unlessRemoved === true,
     observed,
     context: orEmpty("the context", options.context),
     write: quorum(options.write, options.strict),

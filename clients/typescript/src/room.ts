@@ -90,7 +90,7 @@ export class Room {
   /** Waits for the stored document. No client may sync before that. A failure is reported, and closes the room. */
   async load(): Promise<void> {
     try {
-      await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkKeyspaces()]);
+      await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkRelay()]);
       await this.#identity.check();
       if (this.#end) throw new Closed("the document was closed while it loaded");
     } catch (error) {

@@ -12,5 +12,5 @@ export function clientsOf(stateVector: Uint8Array): number[] {
 
 export async function readClients(keyspace: Keyspace, key: Key, options: QueryOptions): Promise<KeyState> {
   const { result, context, unresolved } = await keyspace.query(key, "?state-vector", options);
-  return { ids: result ? clientsOf(result) : [], exists: result !== undefined, context, unresolved };
+  return { ids: result ? clientsOf(result) : [], context, unresolved };
 }

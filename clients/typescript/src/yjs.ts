@@ -466,7 +466,12 @@ export class YjsRemote {
       if (!context || !isReadLost(error)) throw error;
       // No reachable replica has what was read, but the document has. A removed key must stay so, though.
       const current = await this.#failIfRemoved();
-      await this.#writeEach(this.#updatesBeyond(new Stored()), current);
+      try {
+        await this.#writeEach(this.#updatesBeyond(new Stored()), current);
+      } catch (error) {
+        // That read may have preceded a delete, so the next round must read again.
+        throw isReadLost(error) ? new Unavailable("the Yjs document is missing", false) : error;
+      }
     }
   }
 
@@ -492,15 +497,15 @@ export class YjsRemote {
 
   async #request(update: Uint8Array, context: Uint8Array | undefined): Promise<Written> {
     const { signal } = this.#stop;
-    // An unresolved key may lack a valid value although nobody has deleted it.
-    const mustExist = this.#options.isRemoved && this.#seen && this.#reportedUnresolved === undefined;
-    if (update.length <= OPERATION_BYTES_MAX) {
-      if (mustExist) return amend(this.#keyspace, this.#key, update, { context, signal });
-      return this.#keyspace.apply(this.#key, update, { context, signal });
+    const isOperation = update.length <= OPERATION_BYTES_MAX;
+    if (this.#options.isRemoved && context) {
+      return amend((unlessRemoved) => {
+        const options = { context, unlessRemoved, signal };
+        if (isOperation) return this.#keyspace.apply(this.#key, update, options);
+        return this.#keyspace.put(this.#key, update, options);
+      });
     }
-    // A put cannot be made to depend on the value. Its context only keeps it out of a truncated keyspace.
-    const current = mustExist ? await this.#failIfRemoved() : undefined;
-    if (current) return this.#keyspace.put(this.#key, update, { context: current, signal });
+    if (isOperation) return this.#keyspace.apply(this.#key, update, { context, signal });
     return this.#keyspace.join(this.#key, update, { signal });
   }
 

@@ -1,29 +1,22 @@
-// When a save expires at once if its key has no value.
+// When a save goes without its condition.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { amend } from "../src/amend.js";
-import type * as wire from "../src/generated/merganser/v1/kv.js";
-import { failure, recording, scripted, written } from "./node.js";
+import { amend, isReadLost } from "../src/amend.js";
+import { InvalidContext_Reason } from "../src/generated/merganser/v1/kv.js";
+import { failure, scripted, written } from "./node.js";
 
-const EDIT = Buffer.from("edit");
 const context = Buffer.from("read");
 
-test("a first save and an extension keep the handle's TTL", async (t) => {
-  const seen: wire.ApplyRequest[] = [];
-  const pads = (await scripted(t, { apply: recording(seen) })).keyspace("pads").with({ ttlMs: 500 });
-  await amend(pads, "note", EDIT, { context });
-  await amend(pads, "note", EDIT, {});
-  await amend(pads.with({ extendTtl: true }), "note", EDIT, { context });
-  assert.deepEqual(
-    seen.map(({ ttlMs }) => Number(ttlMs)),
-    [1, 500, 500],
-  );
-});
-
-test("a cluster without expiry still takes saves", async (t) => {
-  const refusal = failure({ invalidArgument: { field: "ttl_ms" } });
-  const db = await scripted(t, { apply: ({ ttlMs }) => (ttlMs ? refusal : written()) });
-  const reply = await amend(db.keyspace("pads"), "note", EDIT, { context });
-  assert.equal(String(reply.context), "written");
-});
+for (const [cause, problem, isSaved] of [
+  ["an earlier release", { invalidContext: { reason: InvalidContext_Reason.REASON_MALFORMED } }, true],
+  ["a truncation", { invalidContext: { reason: InvalidContext_Reason.REASON_FORGED } }, false],
+  ["a delete", { changed: {} }, false],
+] as const) {
+  test(`${cause} ${isSaved ? "takes" : "refuses"} a save`, async (t) => {
+    const db = await scripted(t, { put: ({ unlessRemoved }) => (unlessRemoved ? failure(problem) : written()) });
+    const saving = amend((unlessRemoved) => db.keyspace("pads").put("note", "edit", { context, unlessRemoved }));
+    if (isSaved) assert.equal(String((await saving).context), "written");
+    else await assert.rejects(saving, isReadLost);
+  });
+}

@@ -4,10 +4,10 @@ import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
 import type { GatewayOptions } from "../src/gateway.js";
-import { DeleteSemantics, KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
+import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, found, scripted, written } from "./node.js";
-import { holding } from "./room-node.js";
+import { CHANGED, holding } from "./room-node.js";
 
 const NO_QUORUM = failure({ notEnoughReplicas: {} });
 const QUARANTINED = wire.Resolution.create({ kind: wire.Resolution_Kind.KIND_UNRESOLVED, reason: "quarantined" });
@@ -37,10 +37,7 @@ export class AutomergeNode {
     const db = await scripted(
       t,
       {
-        describe: () =>
-          KeyspaceReply.create({
-            keyspace: { settings: { policy: "lww", deleteSemantics: DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS } },
-          }),
+        describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: "lww" } } }),
         watch: (request) => this.#watch(request),
         query: ({ path, atLeast }) => {
           if (atLeast.length > 0 && !this.doc && this.contextFailure) return this.contextFailure;
@@ -48,11 +45,11 @@ export class AutomergeNode {
           return { ...this.#query(String(path)), context: Buffer.from(this.doc ? "read" : ""), heedsAtLeast: true };
         },
         get: () => holding(this.identity),
-        apply: ({ op, context, ttlMs }) => {
+        apply: ({ op, context, unlessRemoved }) => {
           if (this.isDeleteRacing) this.doc = undefined;
           this.isDeleteRacing = false;
           if (context.length > 0 && !this.doc && this.contextFailure) return this.contextFailure;
-          return !this.doc && ttlMs ? this.#changed("documents") : this.#apply(op);
+          return !this.doc && unlessRemoved ? CHANGED : this.#apply(op);
         },
         put: ({ keyspace, sortKey, value }) => {
           if (keyspace === "documents") return this.#put(value);

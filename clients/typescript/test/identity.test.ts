@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { InvalidContext, Stale, Unavailable } from "../src/errors.js";
 import { Gateway } from "../src/gateway.js";
-import { DeleteSemantics } from "../src/generated/merganser/v1/keyspaces.js";
 import { Identity, type KeyState } from "../src/identity.js";
 import type { QueryOptions } from "../src/options.js";
 import { RoomNode } from "./room-node.js";
@@ -26,7 +25,7 @@ class Key {
     if (atLeast && this.contextError) return Promise.reject(this.contextError);
     if (read === "all" && this.isReplicaDown) return Promise.reject(new Unavailable("down", false));
     const ids = this.lags && !atLeast && read !== "all" ? [] : this.ids;
-    return Promise.resolve({ ids, exists: true, context, unresolved: this.unresolved });
+    return Promise.resolve({ ids, context, unresolved: this.unresolved });
   }
 }
 
@@ -121,20 +120,6 @@ test("two gateways can create a document at once", async (t) => {
   key.ids = [ADA, BEN];
   const results = await Promise.all([room.check({ ids: [ADA], context }), other.check({ ids: [BEN], context })]);
   assert.deepEqual(results, [false, false]);
-});
-
-test("only unreadable remains are deleted, and not under delete-wins", async (t) => {
-  for (const [ids, semantics, deletes] of [
-    [[], DeleteSemantics.DELETE_SEMANTICS_UPDATE_WINS, 1],
-    [[EVE], DeleteSemantics.DELETE_SEMANTICS_UPDATE_WINS, 0],
-    [[], DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS, 0],
-  ] as const) {
-    const { node, key, room } = await start(t, [ADA]);
-    node.deleteSemantics = semantics;
-    key.ids = [...ids];
-    await room.close();
-    assert.equal(node.deletes, deletes);
-  }
 });
 
 test("a record stays small", async (t) => {

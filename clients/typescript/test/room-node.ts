@@ -6,13 +6,14 @@ import { setTimeout } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import * as Y from "yjs";
 import type { GatewayOptions } from "../src/gateway.js";
-import { DeleteSemantics, KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
+import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, found, scripted, written } from "./node.js";
 import * as plugin from "./yjs-plugin.js";
 
 export const DOWN = failure({ code: status.UNAVAILABLE, notServing: {} });
 export const INVALID_CONTEXT = failure({ invalidContext: {} });
+export const CHANGED = failure({ changed: {} });
 const WAIT_MS = 60_000;
 
 export async function until(condition: () => unknown): Promise<void> {
@@ -32,7 +33,8 @@ export class RoomNode {
   isCollected = false;
   /** Runs once, just before the next save arrives. */
   beforeSave: (() => void) | undefined;
-  deleteSemantics = DeleteSemantics.DELETE_SEMANTICS_DELETE_WINS;
+  /** How many more saves fail their condition although the key has a value. */
+  refusals = 0;
   deletes = 0;
   relayPolicy = "lww";
   readFailure: object | undefined;
@@ -67,17 +69,18 @@ export class RoomNode {
   async connect(t: TestContext): Promise<GatewayOptions> {
     const gateway = this.#gateways++;
     const db = await scripted(t, {
-      describe: () =>
-        KeyspaceReply.create({
-          keyspace: { settings: { policy: this.relayPolicy, deleteSemantics: this.deleteSemantics } },
-        }),
+      describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: this.relayPolicy } } }),
       watch: (request) => this.#watch(request),
       query: (request) => this.#failRead() ?? this.#query(request),
-      apply: ({ op, context, ttlMs }) => {
+      apply: ({ op, context, unlessRemoved }) => {
         this.beforeSave?.();
         this.beforeSave = undefined;
         if (context.length > 0 && !context.equals(this.#context)) return INVALID_CONTEXT;
-        if (!this.state && ttlMs) return this.store(undefined);
+        if (unlessRemoved && !this.state) return CHANGED;
+        if (unlessRemoved && this.refusals > 0) {
+          this.refusals--;
+          return CHANGED;
+        }
         if (!this.cutOff.has(gateway)) return this.store(plugin.apply(this.state, op));
         this.failedSaves++;
         return this.saveFailure;

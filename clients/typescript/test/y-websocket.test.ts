@@ -7,7 +7,6 @@ import { test, type TestContext } from "node:test";
 import { WebSocket, WebSocketServer } from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
-import { DeleteSemantics } from "../src/generated/merganser/v1/keyspaces.js";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
 import { failure } from "./node.js";
 import { DOWN, nodeWithText, REMOVALS, RoomNode, until } from "./room-node.js";
@@ -189,15 +188,25 @@ test("an open document stays usable after a restore", async (t) => {
   assert.deepEqual([tab.codes, node.errors], [[], []]);
 });
 
-test("a gateway warns unless deletes win", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => {});
-  const node = new RoomNode();
-  for (const warnings of [0, 1]) {
-    const tab = (await gateway(t, node)).open();
-    await until(() => tab.provider.synced);
-    assert.equal(warn.mock.calls.filter((call) => String(call.arguments[0]).includes("delete-wins")).length, warnings);
-    node.deleteSemantics = DeleteSemantics.DELETE_SEMANTICS_UPDATE_WINS;
-  }
+test("a late save stays out of a new document", async (t) => {
+  const node = nodeWithText("old");
+  const { state } = nodeWithText("new");
+  const tab = (await gateway(t, node)).open();
+  await until(() => tab.provider.synced);
+  node.beforeSave = () => Object.assign(node, { state, refusals: 1 });
+  tab.text.insert(3, "er");
+  await until(() => tab.codes.includes(4404));
+  assert.deepEqual([node.state, node.errors], [state, []]);
+});
+
+test("a refusal alone proves no delete", async (t) => {
+  const node = nodeWithText("old");
+  const tab = (await gateway(t, node)).open();
+  await until(() => tab.provider.synced);
+  node.refusals = 2;
+  tab.text.insert(3, "er");
+  await until(() => node.text === "older");
+  assert.deepEqual([node.refusals, tab.codes, node.errors], [0, [], []]);
 });
 
 test("clients do not return with edits that the cluster has refused", async (t) => {

@@ -41,8 +41,6 @@ async function keyspace(name: string, policy: string): Promise<Keyspace> {
 console.error("Preparing the keyspaces…");
 const cards = await keyspace("board-cards", "json-merge");
 const documents = await keyspace("board-notes", "yjs");
-// A deleted note must stay deleted, even if somebody is typing.
-await db.configureKeyspace(documents.name, { deleteSemantics: "delete-wins" }, { timeoutMs: CREATE_TIMEOUT_MS });
 const relay = await keyspace("board-relay", "lww");
 
 /** The board has no login, so it must refuse other websites that are open in the same browser. */
