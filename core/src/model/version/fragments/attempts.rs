@@ -109,7 +109,10 @@ impl Fragments {
         self.attempts.extend_from_slice(others);
         for deleted in Vec::from_iter(self.attempts.iter().copied().filter(StoredAttempt::is_unreceived)) {
             // The entry may come from a replica that has retired these dots before this one.
-            self.removed.join(&DotSet::single(deleted.dot, deleted.previous).intersection(&self.seen()));
+            let span = DotSet::single(deleted.dot, deleted.previous);
+            if !span.within(&self.removed) {
+                self.removed.join(&span.intersection(&self.seen()));
+            }
             self.attempts.extend(of_lower_epoch.iter().filter(|attempt| deleted.has_deleted(attempt)));
             for attempt in self.attempts.iter_mut().filter(|attempt| deleted.has_deleted(attempt)) {
                 attempt.expires_at = None;
