@@ -64,24 +64,24 @@ impl SeenMarks {
 }
 
 impl Fragments {
-    /// Returns the marks for a client that has `seen` these writes: the latest live writes and retries of each actor.
+    /// Returns the marks for a client that has `seen` these writes. The actors take turns to add their latest live one.
     /// The marks of its `earlier` context stand in for the writes that have not arrived here.
+    ///
+    /// A context is also an ETag, so the choice must not depend on [`StoredAttempt::is_retry`]. That changes without a
+    /// write, and can differ between replicas whose digests are equal.
     pub(crate) fn seen_marks(&self, seen: &DotSet, earlier: Option<&SeenMarks>, now: Millis) -> SeenMarks {
         let live = DotSet::union(self.live_at(now).iter().map(|fragment| &fragment.claim)).intersection(seen);
-        let mut attempts = Vec::from_iter(
-            self.attempts.iter().copied().filter(|it| !it.is_unreceived() && live.contains(it.dot)),
-        );
+        let mut attempts: Vec<StoredAttempt> = Vec::new();
+        for of_actor in self.attempts.chunk_by(|one, other| one.dot.actor == other.dot.actor) {
+            let latest = of_actor.iter().rev().filter(|it| !it.is_unreceived() && live.contains(it.dot));
+            attempts.extend(latest.take(MARKS_MAX));
+        }
         attempts.extend(earlier.into_iter().flat_map(SeenMarks::attempts).filter(|it| !self.covers(it.dot)));
         attempts.sort_by_key(|attempt| attempt.dot);
         let mut by_age = Vec::with_capacity(attempts.len());
         for of_actor in attempts.chunk_by(|one, other| one.dot.actor == other.dot.actor) {
-            let mut later_retries = 0;
-            for (later_writes, attempt) in of_actor.iter().rev().enumerate() {
-                let age = if attempt.is_retry { later_retries } else { later_writes };
-                later_retries += usize::from(attempt.is_retry);
-                if age < MARKS_MAX {
-                    by_age.push((age, attempt.dot, attempt.request));
-                }
+            for (age, attempt) in of_actor.iter().rev().enumerate() {
+                by_age.push((age, attempt.dot, attempt.request));
             }
         }
         by_age.sort_unstable();

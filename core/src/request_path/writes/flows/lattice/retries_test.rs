@@ -152,7 +152,8 @@ fn a_returning_node_deletes_its_own_attempt() {
 #[test]
 fn an_isolated_node_deletes_its_own_attempt() {
     for write in [put, add] {
-        for later_writes in [0, LATEST_WRITES_MAX] {
+        // A context names 16 writes.
+        for later_writes in [0, 15] {
             let (mut cluster, [first, second, _], _) = cluster();
             abandon(&mut cluster, first, write(1));
             let mut context = retry(&mut cluster, second, write(1)).context;
@@ -168,6 +169,17 @@ fn an_isolated_node_deletes_its_own_attempt() {
             assert_eq!(healed(&mut cluster), ["w2"]);
         }
     }
+}
+
+#[test]
+fn a_repeated_request_changes_no_context() {
+    let (mut cluster, [first, ..], _) = cluster();
+    for number in 1..LATEST_WRITES_MAX {
+        wrote(attempt(&mut cluster, first, add(number)));
+    }
+    let before = cluster.get(first, Level::One).context;
+    retry(&mut cluster, first, add(1));
+    assert_eq!(cluster.get(first, Level::One).context, before);
 }
 
 #[test]
