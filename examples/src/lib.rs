@@ -10,8 +10,9 @@
 //! Read them in this order: [`quickstart`], [`siblings`] (resolving a conflict in the application),
 //! [`shopping_cart`] (letting the store resolve it, with a built-in CRDT and with a plugin). Each is one
 //! function, which a test also runs. [`local`] starts a cluster and injects faults; you do not need it to use
-//! the store.
+//! the store. [`application`] is the code of the manual's guide for application developers.
 
+pub mod application;
 pub mod local;
 pub mod quickstart;
 pub mod shopping_cart;

@@ -8,6 +8,7 @@
 //! enough for a loaded machine.
 
 mod addresses;
+mod application_guide;
 mod backup;
 mod certificates;
 mod changes;

@@ -31,17 +31,22 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap()
 }
 
+/// Asserts that a page has `count` code blocks of the language `name`, and that each is in one of the files.
+pub(crate) fn assert_blocks_are_from(page: &str, name: &str, count: usize, paths: &[&str]) {
+    let (guide, opening) = (read(page), format!("```{name}\n"));
+    let sources: String = paths.iter().copied().map(read).collect();
+    let blocks: Vec<&str> = guide.split(opening.as_str()).skip(1).collect();
+    assert_eq!(blocks.len(), count, "{name}");
+    for block in blocks {
+        let (code, _) = block.split_once("```").unwrap();
+        assert!(sources.contains(code), "{paths:?} lack:\n{code}");
+    }
+}
+
 #[test]
 fn code_blocks_are_from_the_examples() {
-    let guide = read(GUIDE);
     for (_, name, path) in LANGUAGES {
-        let (program, opening) = (read(path), format!("```{name}\n"));
-        let blocks: Vec<&str> = guide.split(opening.as_str()).skip(1).collect();
-        assert_eq!(blocks.len(), NEEDS, "{name}");
-        for block in blocks {
-            let (code, _) = block.split_once("```").unwrap();
-            assert!(program.contains(code), "{path} lacks:\n{code}");
-        }
+        assert_blocks_are_from(GUIDE, name, NEEDS, &[path]);
     }
 }
 
