@@ -8,7 +8,7 @@
 
 use super::steps::{self, Before, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
-use crate::base::id::{ActorId, Dot};
+use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
@@ -76,6 +76,9 @@ fn writes_of_era(pasts: &[Past]) -> Option<(Era, DotSet)> {
     let listed_since = of_era(Some(era)).filter_map(|past| Some(past.edits.iter().next()?.at)).min();
     for other in &others {
         let first = other.edits.iter().next()?;
+        if of_era(Some(era)).all(|past| may_be_stale(past, first.at)) {
+            return None;
+        }
         let creation = other.ancestors().iter().find(|kept| kept.dot == Some(first.dot))?;
         // The first write of the era has replaced all earlier versions, so a live one is not among them.
         let is_live = creation.dot == other.ancestors()[0].dot;
@@ -97,6 +100,16 @@ fn writes_of_era(pasts: &[Past]) -> Option<(Era, DotSet)> {
         }
     }
     Some((era, writes))
+}
+
+/// Returns whether a version of a hashed era knows nothing of its document from before another was `created`. It may then
+/// be a stale put of a collected document, which a join would copy into its successor.
+fn may_be_stale(past: &Past, created: Millis) -> bool {
+    let Some(oldest) = past.edits.iter().next() else { return false };
+    created < oldest.at
+        && past.ancestors()[0].lineage.dots.contains(oldest.dot)
+        && past.deleted().is_none()
+        && !past.edits.may_have_evicted(created)
 }
 
 /// Searches for steps that do without the values which a delete has removed, because a delete keeps no base.

@@ -103,7 +103,9 @@ fn original_of(version: &Version, past: &Past, received: &DotSet, all: &[Past]) 
         {
             lineage.dots = lineage.dots.minus(&DotSet::single(dot, edit.previous));
         }
-        if lineage.era.is_none() && is_document_missing(&lineage.dots, received, all) {
+        let lists_content =
+            lineage.era.is_none() || all.iter().any(|other| shares_delete_of_era(other, &lineage));
+        if lists_content && is_document_missing(&lineage.dots, received, all) {
             original.join(&lineage.dots);
         }
     }
@@ -118,9 +120,15 @@ fn may_succeed(other: &Past, edit: &Past) -> bool {
         other.edits.iter().next().is_none_or(|creation| creation.at < first.at)
             || other.edits.may_have_evicted(first.at)
     });
-    other.ancestors()[0].lineage.era.is_none()
+    (other.ancestors()[0].lineage.era.is_none() || shares_delete_of_era(other, lineage))
         && !other.may_contain(&lineage.dots)
         && (is_older || lineage.follows_merge())
+}
+
+/// Returns whether `other` was created after a delete in a hashed era, and `lineage` has that delete too. The hash then
+/// stands for no shared content, so the writes since it tell whether the two are related.
+fn shares_delete_of_era(other: &Past, lineage: &Lineage) -> bool {
+    other.deleted().is_some_and(|delete| delete.hashed_era().is_some() && delete.within(lineage))
 }
 
 /// Returns whether some of a document's `writes` have not been `received`, and the others add nothing to these versions.

@@ -173,7 +173,10 @@ impl Past {
         if !own.has_value || shared.is_empty() {
             return false;
         }
-        self.edits.iter().any(|edit| shared.contains(edit.dot))
+        // Some writes have no edit id, such as a blind put from before protocol 9.
+        let without_id = self.ancestors.iter().filter(|kept| kept.has_value && kept.edit.is_none());
+        without_id.filter_map(|kept| kept.dot).any(|dot| shared.contains(dot))
+            || self.edits.iter().any(|edit| shared.contains(edit.dot))
             || matches!(self.edits.iter().count(), 0 | EDITS_MAX)
     }
 

@@ -8,7 +8,7 @@ use crate::model::leaf::SlotCounts;
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Resolution, Want};
 use crate::model::storage_key;
-use crate::model::version::{KeyState, Lineage, codec};
+use crate::model::version::{Era, KeyState, Lineage, codec};
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
 use crate::protocol::message::tombstone_gc::TombstoneGcMessage;
@@ -635,13 +635,13 @@ fn a_new_era_waits_until_the_partition_heals() {
     }
 }
 
-#[test]
-fn blind_put_joins_an_era() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
-    let era = |scene: &Scene| {
-        let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
-        Lineage::of_siblings(&siblings).era
-    };
+fn era(scene: &Scene) -> Option<Era> {
+    let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
+    Lineage::of_siblings(&siblings).era
+}
+
+/// Stores `id=1 n=20` on all nodes, in a hashed era.
+fn begin_era(scene: &mut Scene) {
     scene.split_at("id=1");
     // Each crash adds an actor to the lineage.
     for number in 1..=70 {
@@ -654,8 +654,29 @@ fn blind_put_joins_an_era() {
     scene.heal();
     scene.cluster.run_for(61_000);
     scene.count(0, "n", 20);
+    assert!(era(scene).is_some());
+}
+
+#[test]
+fn stale_put_of_an_era_is_no_creation() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    begin_era(scene);
+    let mut ada = scene.read(0);
+    scene.delete(1);
+    scene.await_collection();
+    scene.cut_off(0);
+    scene.update(1, "title=new");
+    scene.save(0, &mut ada, "note=1");
+    let healed = scene.heal();
+    assert!(healed.contains("note=1"), "{healed}");
+    assert!(healed.split(" | ").any(|it| it.contains("title=new") && !it.contains("id=1")), "{healed}");
+}
+
+#[test]
+fn blind_put_joins_an_era() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    begin_era(scene);
     let before = era(scene);
-    assert!(before.is_some());
 
     scene.set_links(false);
     let blind = scene.put("milk=1 tea=1", Basis::Blind, None, None);
@@ -687,9 +708,13 @@ fn concurrent_deletes_begin_no_era() {
 #[test]
 fn shared_delete_copies_nothing_into_a_successor() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    for is_cut_off in [false, true] {
+    for (is_cut_off, has_era) in [(false, false), (true, false), (true, true)] {
         check(settings.clone(), "note=1 title=new", &[], |scene, [a, b, _]| {
-            scene.update(a, "id=1");
+            if has_era {
+                begin_era(scene);
+            } else {
+                scene.update(a, "id=1");
+            }
             scene.delete(a);
             let mut ben = scene.read(a);
             scene.update(a, "item=old title=old");
@@ -701,7 +726,8 @@ fn shared_delete_copies_nothing_into_a_successor() {
             }
             scene.save(b, &mut ben, "title=new");
             scene.save(a, &mut ada, "note=1");
-            scene.heal();
+            scene.set_links(true);
+            scene.cluster.get(b, Level::All);
             scene.cluster.run_for(5_000);
         });
     }
