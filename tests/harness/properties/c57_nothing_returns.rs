@@ -31,6 +31,13 @@ impl Delete {
         let edits = documents.iter().flat_map(|document| document.tally.keys().copied()).collect();
         Delete { edits, covered: context.seen.clone(), ..Delete::default() }
     }
+
+    /// Returns whether the delete has seen no attempt of an edit. Its document alone does not show that, because it
+    /// also lacks the edits that an earlier delete removed.
+    fn has_missed(&self, history: &History, edit: EditId) -> bool {
+        let is_covered = |write: &Stored| write.edit == Some(edit) && self.covered.contains(write.dot);
+        !self.edits.contains(&edit) && !history.ledger.stored.iter().any(is_covered)
+    }
 }
 
 /// A document that a coordinator stored.
@@ -178,12 +185,7 @@ fn check_deletes(history: &History, shown: &Document, known: &DotSet, own: Optio
 fn survives(history: &History, write: &Stored, delete: &Delete) -> bool {
     match write.duplicates(history).find(|other| delete.covered.contains(other.dot)) {
         // It was merged with an edit that is concurrent with the delete, and that keeps the whole document.
-        Some(deleted)
-            if !write.is_first_attempt_of(deleted)
-                && write.document.tally.keys().any(|edit| !delete.edits.contains(edit)) =>
-        {
-            true
-        }
+        Some(_) if write.document.tally.keys().any(|edit| delete.has_missed(history, *edit)) => true,
         Some(deleted) => Exemption::EditResent.applies_if(write.op != deleted.op),
         None => write.edit.is_some() || Exemption::ResolutionRacedDelete.applies_if(write.op.is_none()),
     }

@@ -224,6 +224,19 @@ fn edit_beneath_an_attempt_survives() {
 }
 
 #[test]
+fn edit_beneath_an_attempt_survives_a_delete() {
+    check(merge_at_write(), "id=1 milk=1 tea=1", &[], |scene, [a, b, _]| {
+        let ada = scene.split_at("id=1");
+        // The delete has not seen this edit, so `update-wins` keeps the whole document.
+        scene.update(a, "milk=1");
+        let put = scene.edit(&ada, "tea=1");
+        scene.send(a, &put);
+        scene.retry(b, &put);
+        scene.delete(b);
+    });
+}
+
+#[test]
 fn hidden_attempt_is_gone_for_everyone() {
     let scene = &mut Scene::new(&merge_at_write(), None);
     retry_elsewhere(scene, [0, 1, 2], &["tea=1"]);
