@@ -25,6 +25,7 @@ impl Siblings {
         let all =
             Vec::from_iter(self.iter().chain(self.hidden()).map(|(dot, version)| Past::of(*dot, version)));
         let (mut edits, mut complete, mut writes) = (Vec::new(), Vec::new(), DotSet::new());
+        let mut creations = Vec::new();
         // If the editor has changed nodes, only its earlier version keeps the original.
         let built_on = self.hidden().filter(|(hidden, version)| {
             version.content.value().is_some()
@@ -33,16 +34,24 @@ impl Siblings {
         for (dot, version) in self.values().chain(built_on) {
             let past = Past::of(*dot, version);
             let missing = original_of(version, &past, &received, &all).minus(&received);
+            writes.join(&missing);
             if missing.is_empty() {
                 complete.push((*dot, past));
+            } else if precedes_creation(&missing, &past) {
+                creations.push(past.clone());
+                complete.push((*dot, past));
             } else {
-                writes.join(&missing);
                 edits.push(past);
             }
         }
         // An ancestor that is hidden takes no part in the join.
         complete.retain(|(dot, _)| self.visible().any(|(visible, _)| visible == dot));
-        let successor = complete.iter().find(|(_, other)| edits.iter().any(|edit| may_succeed(other, edit)));
+        let successor = complete.iter().find(|(_, other)| {
+            // Creations after one delete can be joined with each other. A document without an era needs their merge.
+            let needs_merge = other.ancestors()[0].lineage.era.is_none();
+            edits.iter().any(|edit| may_succeed(other, edit))
+                || (needs_merge && creations.iter().any(|creation| may_succeed(other, creation)))
+        });
         (!writes.is_empty()).then(|| MissingOriginal { writes, successor: successor.map(|(dot, _)| *dot) })
     }
 
@@ -58,6 +67,8 @@ impl Siblings {
             let Some(ancestry) = &mut version.ancestry else { continue };
             if original.successor == Some(*dot) {
                 ancestry.lineage.dots.join(&original.writes);
+                // As in any join, the era that follows a merge ends once the lineage has that merge.
+                ancestry.lineage = Lineage::union(vec![ancestry.lineage.clone()]);
             }
             if let Some(requests) = &mut ancestry.requests {
                 requests.unreceived = requests.unreceived.minus(&original.writes);
@@ -112,23 +123,32 @@ fn original_of(version: &Version, past: &Past, received: &DotSet, all: &[Past]) 
     original
 }
 
+/// Returns whether a document was created after a delete that follows a merge, and lacks no write since that delete.
+fn precedes_creation(missing: &DotSet, past: &Past) -> bool {
+    let Some(delete) = past.deleted() else { return false };
+    let Some(Era::Submitted { merge, .. }) = delete.era else { return false };
+    missing.minus(&delete.dots).within(&DotSet::only(merge))
+}
+
 /// Returns whether `other` may have replaced the original of `edit`. A document that was created after the edit is
-/// concurrent with it instead, but an edit that follows a merge cannot be joined as a creation.
+/// concurrent with it instead, but an edit that follows a merge can be joined as a creation only at a
+/// shared delete.
 fn may_succeed(other: &Past, edit: &Past) -> bool {
     let lineage = &edit.ancestors()[0].lineage;
     let is_older = edit.edits.iter().next().is_some_and(|first| {
         other.edits.iter().next().is_none_or(|creation| creation.at < first.at)
             || other.edits.may_have_evicted(first.at)
     });
-    (other.ancestors()[0].lineage.era.is_none() || shares_delete_of_era(other, lineage))
+    let shares_delete = shares_delete_of_era(other, lineage);
+    (other.ancestors()[0].lineage.era.is_none() || shares_delete)
         && !other.may_contain(&lineage.dots)
-        && (is_older || lineage.follows_merge())
+        && (is_older || (lineage.follows_merge() && !shares_delete))
 }
 
-/// Returns whether `other` was created after a delete in a hashed era, and `lineage` has that delete too. The hash then
+/// Returns whether `other` was created after a delete in an era, and `lineage` has that delete too. The era then
 /// stands for no shared content, so the writes since it tell whether the two are related.
 fn shares_delete_of_era(other: &Past, lineage: &Lineage) -> bool {
-    other.deleted().is_some_and(|delete| delete.hashed_era().is_some() && delete.within(lineage))
+    other.deleted().is_some_and(|delete| delete.era.is_some() && delete.within(lineage))
 }
 
 /// Returns whether some of a document's `writes` have not been `received`, and the others add nothing to these versions.

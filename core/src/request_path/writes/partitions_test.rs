@@ -746,6 +746,53 @@ fn shared_delete_copies_nothing_into_a_successor() {
     }
 }
 
+/// Cuts all links, merges a put on one node, and deletes with its context on another. Returns a reader of that delete.
+fn delete_without_merge(scene: &mut Scene, [merger, deleter, _]: [usize; 3]) -> Editor {
+    let mut eve = scene.split_at("id=1");
+    scene.update(merger, "cy=1");
+    scene.save(merger, &mut eve, "eve=1");
+    let delete = Operation::Delete { basis: Basis::Context(eve.context), request_id: scene.request_id() };
+    scene.send(deleter, &delete);
+    scene.read(deleter)
+}
+
+#[test]
+fn editors_delete_copies_nothing_into_a_successor() {
+    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
+    let mutants = [Mutant::AwaitsCollectedWrites];
+    for reads_merge in [false, true] {
+        check(settings.clone(), "note=1 title=new", &mutants, |scene, nodes @ [a, b, _]| {
+            let mut ben = delete_without_merge(scene, nodes);
+            scene.update(b, "item=old title=old");
+            let mut ada = scene.read(b);
+            scene.heal();
+            scene.cluster.run_for(61_000);
+            if reads_merge {
+                ada = scene.read(b);
+            }
+            scene.delete(b);
+            scene.await_collection();
+            scene.cut_off(a);
+            scene.save(b, &mut ben, "title=new");
+            scene.save(a, &mut ada, "note=1");
+            scene.set_links(true);
+            scene.cluster.get(b, Level::All);
+            scene.cluster.run_for(5_000);
+        });
+    }
+}
+
+#[test]
+fn creations_after_one_delete_await_no_merge() {
+    check(merge_at_write(), "ada=1 ben=1 cy=1 eve=1 id=1", &[], |scene, nodes @ [_, b, c]| {
+        let mut ben = delete_without_merge(scene, nodes);
+        scene.update(b, "ada=1");
+        scene.save(c, &mut ben, "ben=1");
+        scene.deliver(c, b);
+        assert_eq!(scene.read(b).document, "ada=1 ben=1");
+    });
+}
+
 #[test]
 fn editor_outlives_a_deleted_merge() {
     check(merge_at_write(), "b=1 ben=1 id=1", &[], |scene, [a, b, _]| {
