@@ -2534,8 +2534,8 @@ type ApplyRequest struct {
 	// the operation nor make it fail. Ignored if `context` is set.
 	Observed []*Dot `protobuf:"bytes,17,rep,name=observed,proto3" json:"observed,omitempty"`
 	// Fails with `Changed` if the value that `context` saw was deleted or has expired, even if the key has a new one.
-	// Once the tombstone has been collected, it fails with `Stale`, which has other causes too. Ignored without a
-	// context that saw a value. A concurrent delete follows the keyspace's rule.
+	// Once the tombstone has been collected, it fails with `Stale`, which has other causes too. Needs a context,
+	// and has no effect if that saw no value. A concurrent delete follows the keyspace's rule.
 	//
 	// A node of an earlier release ignores this field. If the write is forwarded to such a node, it fails with
 	// `InvalidContext` and `REASON_MALFORMED`.

@@ -59,7 +59,15 @@ pub(crate) fn get(get: v1::GetRequest) -> Result<Request, Problem> {
     request(get.keyspace, key, get.read, "read", (get.timeout_ms, None, 0), operation)
 }
 
+fn check_unless_removed(unless_removed: bool, context: &Bytes) -> Result<(), Problem> {
+    if unless_removed && context.is_empty() {
+        return Err(invalid("unless_removed", "needs a context"));
+    }
+    Ok(())
+}
+
 pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
+    check_unless_removed(put.unless_removed, &put.context)?;
     let operation = Operation::Put {
         basis: match basis(put.context, put.blind, put.if_unchanged_since, put.if_absent)? {
             Basis::Context(token) if put.unless_removed => Basis::UnlessRemoved(token),
@@ -118,6 +126,7 @@ pub(crate) fn delete(delete: v1::DeleteRequest, ids: &UserIds<'_>) -> Result<Req
 }
 
 pub(crate) fn apply(apply: v1::ApplyRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
+    check_unless_removed(apply.unless_removed, &apply.context)?;
     let context = (!apply.context.is_empty()).then_some(apply.context);
     // A context says all that the client has seen.
     let observed = if context.is_none() { apply.observed } else { Vec::new() };
@@ -596,6 +605,16 @@ mod tests {
     use super::*;
     use crate::services::request_ids::RequestIds;
     use prost::Message;
+
+    #[test]
+    fn unless_removed_needs_a_context() {
+        let ids = RequestIds::default();
+        let blind = v1::PutRequest { blind: true, unless_removed: true, ..Default::default() };
+        let operation = v1::ApplyRequest { unless_removed: true, ..Default::default() };
+        for result in [put(blind, &ids.of_user(None)), apply(operation, &ids.of_user(None))] {
+            assert!(matches!(result, Err(Problem::InvalidArgument { field: "unless_removed", .. })));
+        }
+    }
 
     /// An explicit TTL of 0 ("never expires") must stay distinct from an absent one ("the keyspace's
     /// default").
