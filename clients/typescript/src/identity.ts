@@ -50,7 +50,7 @@ export interface KeyState extends Seen {
 
 /** A state that follows an earlier read. */
 interface LaterState extends KeyState {
-  /** Whether the keyspace was truncated, created again or restored in between. */
+  /** Whether the keyspace may have been truncated, created again or restored in between. */
   isReplaced: boolean;
 }
 
@@ -152,7 +152,7 @@ export class Identity {
     const record = { ...before, hasTemplate: this.#hasTemplate };
 
     // The room's own read also covers a document whose record is lost or not written yet.
-    const since = seen && (await this.#readSince(seen.context));
+    const since = seen && (await this.#readSince(seen));
     const isLost = seen && since && since.unresolved === undefined && isGone(since, seen.ids);
     await this.#compare(record);
     if (isLost) {
@@ -190,7 +190,7 @@ export class Identity {
     let isProven = false;
     let isRestored = false;
     if (!record.live.every(isHeld) || holdsAny(state.ids, record.deleted.flat())) {
-      const since = await this.#readSince(Buffer.from(record.context, "base64"));
+      const since = await this.#readSince({ ids: record.live.flat(), context: Buffer.from(record.context, "base64") });
       if (since) {
         state = since;
         isProven = isGone(since, record.live.flat());
@@ -223,15 +223,18 @@ export class Identity {
   }
 
   /** Reads a state that follows an earlier one, which a lagging replica cannot supply. Returns nothing if none can. */
-  async #readSince(context: Uint8Array | undefined): Promise<LaterState | undefined> {
+  async #readSince({ ids, context }: Seen): Promise<LaterState | undefined> {
     if (!context?.length) return undefined;
     try {
       return { ...(await this.#read({ atLeast: context })), isReplaced: false };
     } catch (error) {
       if (error instanceof Stale) return undefined;
-      if (error instanceof InvalidContext) return { ...(await this.#read()), isReplaced: true };
-      throw error;
+      if (!(error instanceof InvalidContext)) throw error;
     }
+    let state = await this.#read();
+    // Rotating the signing key also invalidates contexts, and the gateway's own quorum may miss a live document.
+    if (ids.length > 0 && !holdsAny(state.ids, ids)) state = await this.#read({ read: "quorum", strict: true });
+    return { ...state, isReplaced: true };
   }
 
   #read(options?: QueryOptions): Promise<KeyState> {

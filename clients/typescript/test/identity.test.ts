@@ -15,7 +15,7 @@ const REPLACED = new InvalidContext("another keyspace");
 
 class Key {
   ids: number[] = [];
-  /** Whether a read without a context misses the document, unless it asks all replicas. */
+  /** Whether a read without a context misses the document, unless it asks for more replicas. */
   lags = false;
   isReplicaDown = false;
   contextError: Error | undefined;
@@ -24,7 +24,7 @@ class Key {
   read({ atLeast, read }: QueryOptions): Promise<KeyState> {
     if (atLeast && this.contextError) return Promise.reject(this.contextError);
     if (read === "all" && this.isReplicaDown) return Promise.reject(new Unavailable("down", false));
-    const ids = this.lags && !atLeast && read !== "all" ? [] : this.ids;
+    const ids = this.lags && !atLeast && read === undefined ? [] : this.ids;
     return Promise.resolve({ ids, context, unresolved: this.unresolved });
   }
 }
@@ -50,6 +50,7 @@ const CASES: [string, Partial<Key>, boolean][] = [
   ["a new document under the name", { ids: [EVE] }, true],
   ["a lagging replica", { lags: true }, false],
   ["a lagging replica and an old context", { lags: true, contextError: STALE }, false],
+  ["a lagging replica and a new signing key", { lags: true, contextError: REPLACED }, false],
   ["a lost write", { ids: [ADA], contextError: STALE }, false],
   ["a truncation", { ids: [], contextError: REPLACED, isReplicaDown: true }, true],
   ["a truncation and a new document", { ids: [EVE], contextError: REPLACED }, true],
