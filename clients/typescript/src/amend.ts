@@ -1,6 +1,6 @@
 // Writes to a document that a read has found, without creating it again if it is gone by now.
 
-import { Changed, InvalidContext, Stale } from "./errors.js";
+import { Changed, InvalidContext, Stale, Uncertain } from "./errors.js";
 import { InvalidContext_Reason } from "./generated/merganser/v1/kv.js";
 import type { Written } from "./results.js";
 
@@ -18,5 +18,7 @@ export async function amend(write: (unlessRemoved: boolean) => Promise<Written>)
 
 /** Returns whether a write failed because no reachable replica has what was read. Only a new read can show why. */
 export function isReadLost(error: unknown): boolean {
-  return error instanceof Changed || error instanceof Stale || error instanceof InvalidContext;
+  // `Stale` makes the client try every node, so a silent one leaves each such write uncertain.
+  const last = error instanceof Uncertain ? error.cause : error;
+  return last instanceof Changed || last instanceof Stale || last instanceof InvalidContext;
 }

@@ -323,6 +323,9 @@ export class YjsRemote {
     const clients = new Set(ids);
     await this.#closeIfRemoved((client) => clients.has(client));
     if (this.#end) throw this.#end;
+    // Saves may keep failing because of the earlier context, and a watch brings no new one while nothing is saved.
+    const held = this.#seen.clients.filter((client) => clients.has(client));
+    if (held.length > 0) this.#seen = { clients: held, context };
     return ids.length > 0 ? context : undefined;
   }
 
@@ -498,7 +501,7 @@ export class YjsRemote {
   async #request(update: Uint8Array, context: Uint8Array | undefined): Promise<Written> {
     const { signal } = this.#stop;
     const isOperation = update.length <= OPERATION_BYTES_MAX;
-    if (this.#options.isRemoved && context) {
+    if (this.#options.isRemoved && context?.length) {
       return amend((unlessRemoved) => {
         const options = { context, unlessRemoved, signal };
         if (isOperation) return this.#keyspace.apply(this.#key, update, options);

@@ -35,6 +35,8 @@ export class RoomNode {
   beforeSave: (() => void) | undefined;
   /** How many more saves fail their condition although the key has a value. */
   refusals = 0;
+  /** Answers a save with an outdated context. */
+  refuseContext = (): object => INVALID_CONTEXT;
   deletes = 0;
   relayPolicy = "lww";
   readFailure: object | undefined;
@@ -75,7 +77,7 @@ export class RoomNode {
       apply: ({ op, context, unlessRemoved }) => {
         this.beforeSave?.();
         this.beforeSave = undefined;
-        if (context.length > 0 && !context.equals(this.#context)) return INVALID_CONTEXT;
+        if (context.length > 0 && !context.equals(this.#context)) return this.refuseContext();
         if (unlessRemoved && !this.state) return CHANGED;
         if (unlessRemoved && this.refusals > 0) {
           this.refusals--;

@@ -7,6 +7,7 @@ import { test, type TestContext } from "node:test";
 import { WebSocket, WebSocketServer } from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
+import { InvalidContext_Reason } from "../src/generated/merganser/v1/kv.js";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
 import { failure } from "./node.js";
 import { DOWN, nodeWithText, REMOVALS, RoomNode, until } from "./room-node.js";
@@ -185,6 +186,30 @@ test("an open document stays usable after a restore", async (t) => {
   node.beforeSave = () => node.replace(backup);
   tab.text.insert(2, "c");
   await until(() => node.text === "abc");
+  assert.deepEqual([tab.codes, node.errors], [[], []]);
+});
+
+test("a stale context and a silent node do not stop saves", async (t) => {
+  const node = nodeWithText("a");
+  const tab = (await gateway(t, node)).open();
+  await until(() => tab.provider.synced);
+  let attempts = 0;
+  node.refuseContext = () => failure(attempts++ % 2 === 0 ? { uncertain: {} } : { stale: {} });
+  node.replace(node.state);
+  tab.text.insert(1, "b");
+  await until(() => node.text === "ab");
+  assert.deepEqual([tab.codes, node.errors], [[], []]);
+});
+
+test("a failed save is repeated with a new context", async (t) => {
+  const node = new RoomNode();
+  const tab = (await gateway(t, node)).open();
+  tab.text.insert(0, "a");
+  await until(() => node.text === "a");
+  node.refuseContext = () => failure({ invalidContext: { reason: InvalidContext_Reason.REASON_UNKNOWN_SEAL } });
+  node.beforeSave = () => node.replace(node.state);
+  tab.text.insert(1, "b");
+  await until(() => node.text === "ab");
   assert.deepEqual([tab.codes, node.errors], [[], []]);
 });
 
