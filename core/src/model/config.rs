@@ -109,6 +109,8 @@ pub struct Config {
     /// The per-key read rate at which concurrent reads of the key are coalesced (see `reads`). 0 coalesces
     /// reads of every key.
     pub shared_reads_per_s: u32,
+    /// While a key's stored siblings have at most this many bytes, a write logs its whole state and not a part.
+    pub rewritten_bytes_max: usize,
     /// Size of the cache of plugin results, in bytes.
     pub view_cache_bytes: usize,
     /// Size of the cache of recent values that serve as bases of three-way merges.
@@ -170,6 +172,7 @@ impl Config {
             in_flight_max: 20_000,
             cost_in_flight_max: 256 << 20,
             shared_reads_per_s: 500,
+            rewritten_bytes_max: 0,
             view_cache_bytes: 16 << 20,
             base_cache_bytes: 16 << 20,
             write_back_keys_max: 100_000,

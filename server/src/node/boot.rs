@@ -92,6 +92,8 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         scrub_bytes_per_s: config.repair.scrub_mb_per_s << 20,
         scrub_rate_is_limit: !config.repair.scrub_on_time,
         cost_in_flight_max: limits.in_flight_mb << 20,
+        // Writing this much again costs less than merging parts on each read.
+        rewritten_bytes_max: 2 << 10,
         view_cache_bytes: (limits.view_cache_mb << 20) as usize,
         base_cache_bytes: (limits.base_cache_mb << 20) as usize,
         write_back_keys_max: limits.write_back_keys as usize,

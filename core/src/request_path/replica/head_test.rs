@@ -100,3 +100,20 @@ fn a_retry_replicates_the_values_that_it_finds() {
         assert_eq!(values(&cluster.get(node, Level::One)), ["new"]);
     }
 }
+
+#[test]
+fn small_siblings_are_logged_whole() {
+    let (mut cluster, work) = watched_cluster();
+    for node in &mut cluster.nodes {
+        node.node_services.config.rewritten_bytes_max = 6;
+    }
+    for (value, logged_bytes) in [("aaa", 3), ("bbb", 6), ("ccc", 9), ("ddd", 3)] {
+        cluster.wrote(0, Level::All, value, Basis::Blind);
+        assert_eq!(work.take().logged_bytes, 3 * logged_bytes, "{value}");
+    }
+    for node in 0..3 {
+        let mut found = values(&cluster.get(node, Level::One));
+        found.sort();
+        assert_eq!(found, ["aaa", "bbb", "ccc", "ddd"]);
+    }
+}

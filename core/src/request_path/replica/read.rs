@@ -98,7 +98,9 @@ impl Replica {
         };
         active.share = Some(Share::of(&active.draft.target.key, &state, value_bytes));
         active.stored = match &state {
-            KeyState::Causal(siblings) if value_bytes > 0 => Some(siblings.clone()),
+            KeyState::Causal(siblings) if value_bytes > ctx.config.rewritten_bytes_max => {
+                Some(siblings.clone())
+            }
             _ => None,
         };
         active.draft.load(match active.draft.destination {

@@ -293,6 +293,7 @@ impl ActiveKey {
         self.share = before
             .map(|_| state.map_or(Share::NONE, |state| Share::of(&target.key, state, record.body.len())));
         let (leaf_op, leaf) = components.change_leaf(target, before.zip(self.share).or(self.merged_shares));
+        let is_large = record.body.len() > ctx.config.rewritten_bytes_max;
         let (op, bound) = match (state, before) {
             (None, _) => (WriteOp::Remove { key }, None),
             (Some(_), Some(_)) => match self.change_alone() {
@@ -309,7 +310,7 @@ impl ActiveKey {
             (Some(_), None) => unreachable!("R15: only an `lww` key is written without a read"),
         };
         self.stored = match state {
-            Some(KeyState::Causal(siblings)) if siblings.len() > 1 => Some(siblings.clone()),
+            Some(KeyState::Causal(siblings)) if is_large && siblings.len() > 1 => Some(siblings.clone()),
             _ => None,
         };
         ([op].into_iter().chain(leaf_op).chain(bound).collect(), leaf)
