@@ -58,7 +58,10 @@ impl DoneSet {
 
     /// Adds the entries of `other`.
     pub(crate) fn join(&mut self, other: &DoneSet) {
-        other.0.iter().for_each(|done| self.insert(*done));
+        // Replicas, and the parts of one record, usually have the same entries.
+        if self.0 != other.0 {
+            other.0.iter().for_each(|done| self.insert(*done));
+        }
     }
 
     /// Inserts an entry, and evicts the oldest if the set is full.

@@ -106,9 +106,11 @@ impl Version {
     /// Returns whether this version goes together with the attempt that has this mark. Their contexts must be equal,
     /// because an attempt with a newer context may itself be the write that replaced the other.
     fn duplicates(&self, mark: RequestMark) -> bool {
-        self.ancestry.is_none()
+        // Each merge of states asks this for many pairs, and the id rules out nearly all of them.
+        self.request
+            .is_some_and(|own| own.id_hash() == mark.id_hash() && own.with_rank(0) == mark.with_rank(0))
+            && self.ancestry.is_none()
             && self.has_rank()
-            && self.request.is_some_and(|own| own.with_rank(0) == mark.with_rank(0))
     }
 
     /// Returns whether a client wrote the version under protocol 9 or later.

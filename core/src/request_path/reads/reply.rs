@@ -96,7 +96,8 @@ impl Reads {
                 Want::Resolved
             }
         };
-        let shown = view::view(&read.target, &read.live(), want);
+        let live = read.merged.live_at(read.viewed_at);
+        let shown = view::view(&read.target, &live, want);
         let mut call = match shown {
             ViewStep::Ready(view) => return self.on_immediate_view(ctx, cluster_view, op, view),
             ViewStep::CallPlugin(call) => call,
@@ -105,8 +106,8 @@ impl Reads {
             read.awaits = Awaits::Join;
         }
         // A resolution that will be stored never comes from the cache (R3).
-        if !matches!(read.goal, Goal::WriteBack { .. }) {
-            let id = view_cache::call_id(&read.target, &read.live(), &call);
+        if ctx.config.view_cache_bytes > 0 && !matches!(read.goal, Goal::WriteBack { .. }) {
+            let id = view_cache::call_id(&read.target, &live, &call);
             if let Some(answer) = id.as_ref().and_then(|id| self.view_cache.get(id)) {
                 ctx.counters.view_hits += 1;
                 return self.view_done(ctx, cluster_view, op, answer);
@@ -115,7 +116,7 @@ impl Reads {
         }
         if let (PluginCall::Resolve { siblings, bases, .. }, 1..) =
             (&mut call, read.target.entry.settings.ancestors)
-            && let KeyState::Causal(state) = read.live().as_ref()
+            && let KeyState::Causal(state) = live.as_ref()
         {
             *bases = three_way::bases(&read.target.entry.settings, state, siblings, ctx.active_mutant());
             ctx.counters.bases += bases.len() as u64;
