@@ -238,7 +238,7 @@ impl ActiveKey {
                 joined.promised = own.promised.max(joined.accepted);
             }
             if *state != before {
-                let mut record = record.filter(|_| *state == incoming);
+                let mut record = record.and_then(|record| codec::reuse(record, &incoming, state));
                 if state.may_be_too_large() {
                     let joined = record.get_or_insert_with(|| codec::record(state));
                     let size_bytes = joined.head.len() + joined.body.len();

@@ -32,9 +32,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 mod acceptor;
 mod attempts;
 mod lone;
+mod reuse;
 
 pub(crate) use acceptor::{put_ballot, read_ballot};
 pub(crate) use lone::Lone;
+pub(crate) use reuse::reuse;
 
 const FORMAT: u8 = 1;
 const CAUSAL: u8 = 1;
