@@ -22,6 +22,8 @@ const STRIDES: [usize; 3] = [1, 7, 61];
 const SAVING_MIN: usize = 4;
 /// The number of places at which a value is searched for any match before it counts as unrelated.
 const SAMPLES: usize = 8;
+/// The delta of a small edit fits in a buffer of this size.
+const USUAL_DELTA_BYTES: usize = 256;
 
 /// Returns the delta that turns `source` into `target`.
 pub fn between(source: &[u8], target: &[u8]) -> Bytes {
@@ -42,7 +44,7 @@ pub fn if_small(source: &[u8], target: &[u8]) -> Option<Bytes> {
 fn encode(source: &[u8], target: &[u8], index: &Index) -> Bytes {
     let (prefix, suffix) = (index.prefix, index.suffix);
     let (source_end, target_end) = (source.len() - suffix, target.len() - suffix);
-    let mut delta = BytesMut::new();
+    let mut delta = BytesMut::with_capacity(USUAL_DELTA_BYTES);
     delta.varint(target.len() as u64);
     put_instruction(&mut delta, &[], 0, prefix);
 

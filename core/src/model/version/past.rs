@@ -21,6 +21,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// The maximum number of ancestors in one past. A reference to one must fit in a byte.
 pub(crate) const PAST_ENTRIES_MAX: usize = 250;
+/// How many ancestors a past usually has.
+const USUAL_ENTRIES: usize = 18;
 
 const HAS_DOT: u8 = 1;
 const TYPED: u8 = 2;
@@ -126,6 +128,9 @@ impl Past {
             let Ok(header) = read_header(&mut reader) else { return past };
             (past.ancestors[0].edit, past.ancestors[0].pin, past.edits) = header;
         }
+        if reader.remaining() > 0 {
+            past.reserve(USUAL_ENTRIES);
+        }
         while reader.remaining() > 0 && past.ancestors.len() <= PAST_ENTRIES_MAX {
             let Ok((ancestor, delta)) = read_ancestor(&mut reader, past.ancestors.len()) else { break };
             past.push(ancestor, delta, None);
@@ -209,6 +214,13 @@ impl Past {
     /// Computes the delta from the value at `reference` to `value`.
     pub(crate) fn delta_to(&mut self, reference: usize, value: &[u8]) -> Option<(usize, Bytes)> {
         Some((reference, delta::between(&self.value(reference)?, value)))
+    }
+
+    /// Makes room for this many more ancestors.
+    pub(crate) fn reserve(&mut self, count: usize) {
+        self.ancestors.reserve(count);
+        self.deltas.reserve(count);
+        self.values.reserve(count);
     }
 
     /// Appends an ancestor. Passing its `value` saves restoring it later.

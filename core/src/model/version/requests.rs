@@ -10,13 +10,14 @@
 
 use super::{DotSet, RequestMark, SeenRequests, Siblings, Version};
 use crate::base::id::{ActorId, Dot};
-use crate::base::wire::{Writer, take_array, take_varint};
+use crate::base::wire::{Fields, VARINT_BYTES_MAX, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// How many writes a version lists.
 pub(crate) const REQUESTS_MAX: usize = 64;
 /// The usual size of an encoded write.
 const REQUEST_BYTES: usize = 24;
+const REQUEST_BYTES_MAX: usize = 1 + size_of::<ActorId>() + 2 * VARINT_BYTES_MAX + size_of::<RequestMark>();
 /// Ends the writes of a list. It reads as a write with an empty span, so a node that expects nothing more stops here.
 const END_OF_WRITES: [u8; 3] = [0; 3];
 
@@ -63,13 +64,15 @@ impl Requests {
                 listed.push(*dot);
                 lowest_counter = lowest_counter.min(dot.counter);
                 let is_other_actor = last_actor.replace(dot.actor) != Some(dot.actor);
-                buffer.put_u8(u8::from(is_other_actor));
+                let mut fields = Fields::<REQUEST_BYTES_MAX>::new();
+                fields.slice(&[u8::from(is_other_actor)]);
                 if is_other_actor {
-                    buffer.put_u64(dot.actor.0);
+                    fields.slice(&dot.actor.0.to_be_bytes());
                 }
-                buffer.varint(dot.counter);
-                buffer.varint(dot.counter - previous);
-                buffer.put_slice(&mark.0);
+                fields.varint(dot.counter);
+                fields.varint(dot.counter - previous);
+                fields.slice(&mark.0);
+                buffer.extend_from_slice(fields.as_slice());
             }
         }
         Requests { list: buffer.freeze(), ..Requests::default() }

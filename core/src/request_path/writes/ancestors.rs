@@ -208,7 +208,9 @@ impl Write {
             // A key that is rarely written keeps a short head, because all primaries have its earlier writes.
             let is_replicated = version.stamp.millis < settled_at.0;
             if !(is_last && is_replicated) {
-                lists.push(version.requests().filter(|write| read.dots.contains(write.dot)).collect());
+                let mut list = Vec::with_capacity(REQUESTS_MAX);
+                list.extend(version.requests().filter(|write| read.dots.contains(write.dot)));
+                lists.push(list);
             }
         }
         let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
@@ -460,6 +462,8 @@ fn keep(
     let (mut pinned_bytes_left, mut unpinned) = (PINNED_BYTES_MAX, 0);
     // Where each ancestor in `past` came from.
     let mut places: Vec<Option<Place>> = vec![None];
+    places.reserve(candidates.len());
+    past.reserve(candidates.len());
     let mut is_tried = vec![false; candidates.len()];
     for candidate in order {
         let (ancestor, place @ (version, index)) = &candidates[candidate];

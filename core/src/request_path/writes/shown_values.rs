@@ -6,6 +6,7 @@
 use crate::model::config::Config;
 use crate::model::version::Shown;
 use bytes::Bytes;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The approximate overhead of an entry.
@@ -21,12 +22,10 @@ pub(crate) struct ShownValues {
 
 impl ShownValues {
     pub(crate) fn insert(&mut self, config: &Config, shown: Shown, value: &[u8]) {
-        if self.values.contains_key(&shown) {
-            return;
-        }
+        let Entry::Vacant(entry) = self.values.entry(shown) else { return };
         self.bytes += value.len() + ENTRY_BYTES;
         // A slice would keep the whole buffer alive in which the value arrived.
-        self.values.insert(shown, Bytes::copy_from_slice(value));
+        entry.insert(Bytes::copy_from_slice(value));
         self.order.push_back(shown);
         while self.bytes > config.base_cache_bytes
             && let Some(oldest) = self.order.pop_front().and_then(|oldest| self.values.remove(&oldest))
