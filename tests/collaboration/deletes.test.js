@@ -63,6 +63,8 @@ const OPEN = {
     const provider = new WebsocketProvider(url, tab.name, tab.doc, { WebSocketPolyfill: WebSocket, disableBc: true });
     provider.on("connection-close", (event) => (tab.isRemoved ||= event?.reason === "removed"));
     t.after(async () => {
+      // The provider says goodbye under the document's client id, which `set` has changed.
+      tab.doc.clientID = provider.awareness.clientID;
       provider.destroy();
       tab.doc.destroy();
       server.close();
@@ -119,11 +121,15 @@ async function overtakeSave(t, tab, action, method = "apply") {
   await promise;
 }
 
+const isLong = process.env.MERGANSER_LONG_TESTS === "all";
+const libraries = isLong ? LIBRARIES : LIBRARIES.slice(0, 1);
+const deleteRules = isLong ? ["delete-wins", "update-wins"] : ["update-wins"];
+
 let cluster;
 before(async () => (cluster = await startCluster()));
 after(() => cluster?.stop());
 
-for (const { name, policy } of LIBRARIES) {
+for (const { name, policy } of libraries) {
   describe(name, () => {
     before(() => cluster.createKeyspaces(policy));
     const read = (tab) => cluster.db.keyspace(policy).get(tab.name, { strict: true });
@@ -146,7 +152,7 @@ for (const { name, policy } of LIBRARIES) {
     const gone = (tab) =>
       eventually(async () => assert.deepEqual([tab.isRemoved, (await read(tab)).exists], [true, false]));
 
-    for (const deleteSemantics of ["delete-wins", "update-wins"]) {
+    for (const deleteSemantics of deleteRules) {
       describe(deleteSemantics, () => {
         before(async () => {
           await drop();
