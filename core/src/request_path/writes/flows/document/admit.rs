@@ -115,6 +115,11 @@ impl Write {
             if parent.lineage.intersection(&current).is_some() {
                 return !parent.lineage.within(&current);
             }
+            // A collected key has no writes, whatever its context covers. A merge would drop the put's era, which
+            // relates it to the puts of other clients.
+            if siblings.is_empty() && parent.lineage.hashed_era().is_some() && !self.is_patch() {
+                return true;
+            }
         }
         !self.is_seen_by(siblings)
     }
