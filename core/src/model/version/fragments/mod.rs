@@ -150,16 +150,13 @@ impl Fragments {
         self.unjoined().any(touches) && !self.valid().any(touches)
     }
 
-    /// Returns whether a fragment contains any write that `context` has seen.
+    /// Returns whether `context` has seen a write that a fragment is known to contain: an actor's last one, or one with
+    /// a mark. Other claimed dots show nothing, because after a key is collected, an actor's next span starts at zero.
     pub(crate) fn holds_any_of(&self, context: &DotSet) -> bool {
-        // After a key is collected, an actor's next span starts at zero, and so covers dots of the removed value.
-        let mut seen = context.clone();
-        for attempt in &self.attempts {
-            if !attempt.is_unreceived() && !context.contains(attempt.dot) {
-                seen = seen.minus(&DotSet::single(attempt.dot, attempt.previous));
-            }
-        }
-        self.iter().any(|fragment| fragment.claim.minus(&seen) != fragment.claim)
+        let claimed = DotSet::union(self.iter().map(|fragment| &fragment.claim));
+        let last = claimed.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto });
+        let marked = self.attempts.iter().filter(|it| !it.is_unreceived()).map(|attempt| attempt.dot);
+        last.chain(marked).any(|dot| claimed.contains(dot) && context.contains(dot))
     }
 
     /// Returns the total size of the values.

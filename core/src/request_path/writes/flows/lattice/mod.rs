@@ -214,7 +214,14 @@ impl Write {
     ) -> Result<(), Problem> {
         let (Some(seen), Some(state)) = (self.required_value(), draft.state()) else { return Ok(()) };
         let KeyState::Lattice(fragments) = state else { unreachable!("a keyspace has one kind") };
-        if fragments.live_at(time).holds_any_of(seen) {
+        let live = fragments.live_at(time);
+        let is_present = if keeps_marks(cluster_view) {
+            live.holds_any_of(seen)
+        } else {
+            // Without marks, that rule would refuse the write after any other.
+            live.iter().any(|fragment| !fragment.claim.intersection(seen).is_empty())
+        };
+        if is_present {
             return Ok(());
         }
         let context = cluster_view.context_token_for_state(&self.target, state, time);

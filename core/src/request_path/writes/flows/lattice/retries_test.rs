@@ -332,6 +332,8 @@ fn a_collected_value_differs_from_its_successor() {
         Stamp::default(),
         FragmentValue::new("new".into(), ValidationStatus::UNVALIDATED),
     );
+    assert!(!successor.holds_any_of(&DotSet::single(dot(5), 0)), "also without the first write's mark");
+    assert!(successor.holds_any_of(&successor.seen()));
     successor.remember(StoredAttempt {
         dot: dot(9),
         previous: 0,
@@ -341,7 +343,9 @@ fn a_collected_value_differs_from_its_successor() {
         missed_read_quorum: false,
     });
     assert!(!successor.holds_any_of(&DotSet::single(dot(5), 0)));
-    assert!(successor.holds_any_of(&successor.seen()));
+    let more = FragmentValue::new("more".into(), ValidationStatus::UNVALIDATED);
+    successor.put(dot(10), 9, Stamp::default(), more);
+    assert!(successor.holds_any_of(&DotSet::single(dot(9), 0)));
 }
 
 #[test]
