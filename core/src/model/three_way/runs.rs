@@ -1,4 +1,4 @@
-//! Proves that a step of a replay spans no join with a write that is concurrent with its start.
+//! Looks for evidence that a step of a replay spans no join with a write that is concurrent with its start.
 //!
 //! The absence of such a write among the kept values proves nothing, because its value may have been dropped. So each
 //! write must belong to a *run*: consecutive writes of one coordinator, of which the first has a known parent.

@@ -147,7 +147,7 @@ impl<'a> Kept<'a> {
         places.iter().find(|place| place.0 == version).or(places.first()).copied()
     }
 
-    /// Returns whether what is kept proves that the ends of a step differ only by the edits of its writes.
+    /// Returns whether what is kept indicates that the ends of a step differ only by the edits of its writes.
     fn proves(&self, step: &Step, rules: Rules) -> bool {
         let start = match step.before {
             Before::Nothing => return true,
