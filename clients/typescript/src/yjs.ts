@@ -85,7 +85,7 @@ export class YjsRemote {
   /** The updates that waited for a dependency after the latest transaction. */
   #waiting: Uint8Array[];
   /** The clients whose edits the key had at the latest read, or else after the first write. */
-  #seen: { clients: number[]; context: Uint8Array | undefined } | undefined;
+  #seen: { clients: number[]; context: Uint8Array | undefined; saveContext?: Uint8Array } | undefined;
   #mayBeRemoved = false;
   #isRemoved = false;
   #isLoaded = false;
@@ -324,8 +324,8 @@ export class YjsRemote {
     await this.#closeIfRemoved((client) => clients.has(client));
     if (this.#end) throw this.#end;
     // Saves may keep failing because of the earlier context, and a watch brings no new one while nothing is saved.
-    const held = this.#seen.clients.filter((client) => clients.has(client));
-    if (held.length > 0) this.#seen = { clients: held, context };
+    // This read may lag and hold only a template, so the earlier one stays the evidence of a delete.
+    if (this.#seen.clients.some((client) => clients.has(client))) this.#seen.saveContext = context;
     return ids.length > 0 ? context : undefined;
   }
 
@@ -462,7 +462,7 @@ export class YjsRemote {
 
   /** A remote that respects removals bases every write on a read that found the document. */
   async #write(updates: Uint8Array[], context?: Uint8Array): Promise<void> {
-    if (this.#options.isRemoved) context ??= this.#seen?.context;
+    if (this.#options.isRemoved) context ??= this.#seen?.saveContext ?? this.#seen?.context;
     try {
       await this.#writeEach(updates, context);
     } catch (error) {
