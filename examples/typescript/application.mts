@@ -11,15 +11,16 @@ type Cart = Record<string, number>;
 
 export async function addItem(db: Client, user: string, item: string): Promise<void> {
   const document = db.keyspace("shop-carts").document<Cart>(user);
-  await document.update((cart) => ({ ...cart, [item]: (cart?.[item] ?? 0) + 1 }), { onConflict: unite });
+  const count = (cart?: Cart): number => new Map(Object.entries(cart ?? {})).get(item) ?? 0;
+  await document.update((cart) => ({ ...cart, [item]: count(cart) + 1 }), { onConflict: unite });
 }
 
 export function unite(siblings: Cart[]): Cart {
-  const united: Cart = {};
+  const united = new Map<string, number>();
   for (const cart of siblings) {
-    for (const [item, quantity] of Object.entries(cart)) united[item] = Math.max(united[item] ?? 0, quantity);
+    for (const [item, quantity] of Object.entries(cart)) united.set(item, Math.max(united.get(item) ?? 0, quantity));
   }
-  return united;
+  return Object.fromEntries(united);
 }
 
 export async function countSale(db: Client, item: string): Promise<void> {
