@@ -8,15 +8,10 @@
 
 use super::steps::{self, Before, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
-use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
-
-/// Stands for the writes before an era that only the versions of that era have.
-const BEFORE_ERA: Dot = Dot { actor: ActorId(0), counter: 1 };
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
 pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Option<Base> {
@@ -36,11 +31,6 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     }
     let mut pasts = Vec::from_iter(versions.into_iter().map(|(past, _)| past));
     pasts.extend(state.hidden().map(|(dot, version)| Past::of(*dot, version)));
-    if state.iter().any(|(_, version)| version.lists_requests())
-        && let Some((era, writes)) = writes_of_era(&pasts)
-    {
-        pasts.iter_mut().for_each(|past| past.expand_era(era, &writes));
-    }
     let mut found = steps::find(state, &pasts, &DotSet::new(), mutant);
     if found.is_none()
         && state.iter().any(|(_, version)| version.lists_requests())
@@ -62,54 +52,6 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
         siblings.push(after);
     }
     Some(Base::Replay { siblings, bases, is_guess })
-}
-
-/// If a document with a hashed era has siblings that were created apart from it, as by a blind put, returns the era and
-/// the writes that can replace it. The document's edit ids tell which of the siblings' edits the hash stands for.
-fn writes_of_era(pasts: &[Past]) -> Option<(Era, DotSet)> {
-    let era = pasts.iter().find_map(|past| past.ancestors()[0].lineage.hashed_era())?;
-    let of_era = |era| pasts.iter().filter(move |past| past.ancestors()[0].lineage.era == era);
-    let others = Vec::from_iter(of_era(None).filter(|past| past.ancestors()[0].has_value));
-    if others.is_empty() {
-        return None;
-    }
-    let listed_since = of_era(Some(era)).filter_map(|past| Some(past.edits.iter().next()?.at)).min();
-    for other in &others {
-        let first = other.edits.iter().next()?;
-        if of_era(Some(era)).all(|past| may_be_stale(past, first.at)) {
-            return None;
-        }
-        let creation = other.ancestors().iter().find(|kept| kept.dot == Some(first.dot))?;
-        // The first write of the era has replaced all earlier versions, so a live one is not among them.
-        let is_live = creation.dot == other.ancestors()[0].dot;
-        let would_be_listed = listed_since.is_some_and(|since| since < first.at);
-        if !(steps::is_own_edit(creation, &creation.lineage.dots) && (is_live || would_be_listed)) {
-            return None;
-        }
-    }
-    let ids = BTreeSet::from_iter(others.iter().flat_map(|other| other.edits.iter()).map(|edit| edit.id));
-    let mut writes = DotSet::only(BEFORE_ERA);
-    for past in of_era(Some(era)) {
-        let since_era = &past.ancestors()[0].lineage.dots;
-        for edit in past.edits.iter().filter(|edit| ids.contains(&edit.id) && !since_era.contains(edit.dot)) {
-            let mut kept = others.iter().flat_map(|other| other.ancestors());
-            match kept.find(|kept| kept.dot == Some(edit.dot)) {
-                Some(kept) => writes.join(&kept.lineage.dots),
-                None => writes.join(&DotSet::only(edit.dot)),
-            }
-        }
-    }
-    Some((era, writes))
-}
-
-/// Returns whether a version of a hashed era knows nothing of its document from before another was `created`. It may then
-/// be a stale put of a collected document, which a join would copy into its successor.
-fn may_be_stale(past: &Past, created: Millis) -> bool {
-    let Some(oldest) = past.edits.iter().next() else { return false };
-    created < oldest.at
-        && past.ancestors()[0].lineage.dots.contains(oldest.dot)
-        && past.deleted().is_none()
-        && !past.edits.may_have_evicted(created)
 }
 
 /// Searches for steps that do without the values which a delete has removed, because a delete keeps no base.

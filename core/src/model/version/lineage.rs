@@ -90,14 +90,7 @@ impl Lineage {
                 all = shown;
             }
         }
-        let defers_era = siblings.iter().any(|(_, version)| version.defers_era());
-        if defers_era && let Some(era) = all.iter().find_map(Lineage::hashed_era) {
-            // A lineage without an era lists all its writes, so they can be added to any era.
-            for one in &mut all {
-                one.era.get_or_insert(era);
-            }
-        }
-        Lineage::union(all).for_client(defers_era)
+        Lineage::union(all).for_client(siblings.iter().any(|(_, version)| version.defers_era()))
     }
 
     /// Returns the era, if it is a hash.
@@ -149,9 +142,7 @@ impl Lineage {
 
     /// Returns whether a value with this lineage is `other` or one of its ancestors.
     pub(crate) fn within(&self, other: &Lineage) -> bool {
-        let may_have_joined = self.era.is_none() && !self.dots.is_empty() && other.hashed_era().is_some();
-        (self.era == other.era || self.starts_within(&other.dots) || may_have_joined)
-            && self.dots.within(&other.dots)
+        (self.era == other.era || self.starts_within(&other.dots)) && self.dots.within(&other.dots)
     }
 
     /// Returns those of `all` that lie within this lineage, and within no other such one, by their index.

@@ -12,7 +12,7 @@
 
 use super::codec::{put_dot, put_stamp, read_dot};
 use super::context::read_stamp;
-use super::{DotSet, EDITS_MAX, EditId, Edits, Era, Lineage, Requests, Stamp, Version};
+use super::{DotSet, EDITS_MAX, EditId, Edits, Lineage, Requests, Stamp, Version};
 use crate::base::delta;
 use crate::base::id::{Dot, Millis};
 use crate::base::limits::VALUE_BYTES_MAX;
@@ -190,14 +190,6 @@ impl Past {
         let Some(deleted) = self.deleted().cloned() else { return };
         for ancestor in &mut self.ancestors {
             ancestor.lineage = Lineage { era: None, dots: ancestor.lineage.dots.minus(&deleted.dots) };
-        }
-    }
-
-    /// Replaces an era by these writes, so that its lineages can be compared with those that have none.
-    pub(crate) fn expand_era(&mut self, era: Era, writes: &DotSet) {
-        for ancestor in self.ancestors.iter_mut().filter(|kept| kept.lineage.era == Some(era)) {
-            ancestor.lineage.era = None;
-            ancestor.lineage.dots.join(writes);
         }
     }
 

@@ -100,9 +100,7 @@ impl Candidate<'_> {
         for write in self.version.requests().filter(|write| is_duplicate(write.mark)) {
             rest.dots = rest.dots.minus(&write.span());
         }
-        // A hashed era can absorb a creation. An editor's era cannot: replay needs the version that has its merge.
-        (rest == Lineage::default() && others.iter().any(|other| other.lineage.hashed_era().is_some()))
-            || rest.within(&Lineage::union(others.iter().map(|other| other.lineage.clone()).collect()))
+        rest.within(&Lineage::union(others.iter().map(|other| other.lineage.clone()).collect()))
     }
 }
 

@@ -686,23 +686,6 @@ fn stale_put_of_an_era_is_no_creation() {
 }
 
 #[test]
-fn blind_put_joins_an_era() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
-    begin_era(scene);
-    let before = era(scene);
-
-    scene.set_links(false);
-    let blind = scene.put("milk=1 tea=1", Basis::Blind, None, None);
-    scene.send(0, &blind);
-    scene.retry(2, &blind);
-    assert_eq!(scene.read(0).document, "id=1 milk=1 n=20 tea=1");
-    scene.update(0, "tea=");
-    scene.update(1, "ben=1");
-    assert_eq!(scene.heal(), "ben=1 id=1 milk=1 n=20");
-    assert_eq!(era(scene), before);
-}
-
-#[test]
 fn concurrent_deletes_begin_no_era() {
     check(merge_at_write(), "a=1 cy=1 id=1 new=1 x=1 y=1", &[], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
