@@ -52,13 +52,13 @@ fn encode(source: &[u8], target: &[u8], index: &Index) -> Bytes {
     let mut copied_to = prefix;
     while at + BLOCK_BYTES <= target_end {
         let mut from = index.candidate(&target[at..]);
-        let mut forward = common_prefix(&source[from..], &target[at..target_end]);
-        if forward < BLOCK_BYTES {
+        if source[from..].first_chunk::<BLOCK_BYTES>() != target[at..].first_chunk() {
             misses += 1;
             // An odd step reaches every alignment of the index.
             at += (misses / 64) | 1;
             continue;
         }
+        let mut forward = common_prefix(&source[from..], &target[at..target_end]);
         // In repetitive data, the index finds only some occurrence of a block. The right one often continues the
         // last copy, or is equally far from the start or from the end.
         for other in [copied_to + (at - written), at, (source.len() + at).saturating_sub(target.len())] {

@@ -137,6 +137,11 @@ pub fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
         *bytes = rest;
         return Some(u64::from(*byte));
     }
+    // Lists of edits and requests hold thousands of numbers of this length.
+    if let [low, high @ 1..0x80, rest @ ..] = *bytes {
+        *bytes = rest;
+        return Some(u64::from(low & 0x7f) | (u64::from(*high) << 7));
+    }
     let mut value: u64 = 0;
     for (index, &byte) in bytes.iter().take(VARINT_BYTES_MAX).enumerate() {
         value |= u64::from(byte & 0x7f) << (7 * index);
