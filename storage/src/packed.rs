@@ -1,23 +1,28 @@
-//! Bodies that the caller compresses, so that a value is compressed once for all of its replicas.
+//! Bodies that the log shares with the caller, so that one compression or one delta serves all replicas of a value.
 
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use merganser_primitives::delta;
 
 use crate::compress;
 use crate::fragment::Body;
 use crate::limits::BODY_BYTES_MAX;
 use crate::options::{LARGE_VALUE_BYTES, VALUE_ZSTD_LEVEL};
 
-/// A body and its stored form, for [`Db::submit_packed`](crate::Db::submit_packed). Each constructor derives
-/// one from the other, so the two always agree. Clones share both.
+/// A body and its shorter forms, for [`Db::submit_packed`](crate::Db::submit_packed). Each form is derived from
+/// another, so they always agree. Clones share them.
 #[derive(Debug, Clone)]
 pub struct PackedBody(Arc<Forms>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Forms {
     raw: Bytes,
     compressed: OnceLock<Option<Bytes>>,
+    /// The body in a buffer of its own. `raw` may be a slice that would keep a whole receive buffer alive.
+    detached: OnceLock<Bytes>,
+    /// A base, and the delta from it if that is small. Holding the base keeps its address from being reused.
+    delta: OnceLock<(Bytes, Option<Bytes>)>,
 }
 
 impl PackedBody {
@@ -26,7 +31,7 @@ impl PackedBody {
 
     /// Wraps a body. The first thread that needs its stored form compresses it.
     pub fn pack(raw: Bytes) -> PackedBody {
-        PackedBody(Arc::new(Forms { raw, compressed: OnceLock::new() }))
+        PackedBody(Arc::new(Forms { raw, ..Forms::default() }))
     }
 
     /// Decompresses what [`PackedBody::compressed`] returned elsewhere. Returns `None` unless that yields
@@ -40,12 +45,24 @@ impl PackedBody {
         Some(PackedBody(Arc::new(Forms {
             raw,
             compressed: Some(Bytes::copy_from_slice(&compressed)).into(),
+            ..Forms::default()
         })))
     }
 
     /// Wraps a body that is to be stored without an attempt to compress it.
     pub fn incompressible(raw: Bytes) -> PackedBody {
-        PackedBody(Arc::new(Forms { raw, compressed: None.into() }))
+        PackedBody(Arc::new(Forms { raw, compressed: None.into(), ..Forms::default() }))
+    }
+
+    /// Applies a delta to `base`. Returns `None` if it is malformed, or if its result exceeds `bytes_max`.
+    pub fn from_delta(base: &Bytes, instructions: &[u8], bytes_max: usize) -> Option<PackedBody> {
+        let raw = delta::apply(base, instructions, bytes_max)?;
+        Some(PackedBody(Arc::new(Forms {
+            detached: raw.clone().into(),
+            delta: (base.clone(), Some(Bytes::copy_from_slice(instructions))).into(),
+            raw,
+            ..Forms::default()
+        })))
     }
 
     /// Returns the uncompressed body.
@@ -62,13 +79,54 @@ impl PackedBody {
         self.0.compressed.get_or_init(compress).as_ref()
     }
 
-    /// Returns the stored form, provided that it is that of `body`.
-    pub(crate) fn stored_form_of(&self, body: &Bytes) -> Option<Body> {
-        (std::ptr::eq(&self.raw()[..], &body[..]) || self.raw() == body).then(|| match self.compressed() {
-            Some(stored) => {
-                Body { stored: stored.clone(), raw_len: body.len() as u32, zstd: true, from_delta: false }
+    /// Returns the body for use as the base of a later delta. All callers get the same buffer.
+    pub fn to_base(&self) -> Bytes {
+        self.0.detached.get_or_init(|| Bytes::copy_from_slice(self.raw())).clone()
+    }
+
+    /// Returns the delta from `base`, if it is small. Callers whose base is the same buffer share the work.
+    pub fn delta_from(&self, base: &Bytes) -> Option<Bytes> {
+        let compute = || delta::if_small(base, self.raw());
+        let (known_base, known) = self.0.delta.get_or_init(|| (base.clone(), compute()));
+        if std::ptr::eq(&known_base[..], &base[..]) { known.clone() } else { compute() }
+    }
+
+    pub(crate) fn is_form_of(&self, body: &Bytes) -> bool {
+        std::ptr::eq(&self.raw()[..], &body[..]) || self.raw() == body
+    }
+
+    pub(crate) fn stored_form(&self) -> Body {
+        match self.compressed() {
+            Some(stored) => Body {
+                stored: stored.clone(),
+                raw_len: self.raw().len() as u32,
+                zstd: true,
+                from_delta: false,
+            },
+            None => Body::raw(self.raw().clone()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_base_shares_a_delta() {
+        let text = Bytes::from(String::from_iter((0..1_000).map(|number| number.to_string())));
+        let old = PackedBody::pack(text.slice(1..));
+        let sent = PackedBody::pack(text.clone());
+        let instructions = sent.delta_from(&old.to_base()).unwrap();
+        let received = PackedBody::from_delta(&old.to_base(), &instructions, text.len()).unwrap();
+        assert_eq!(received.to_base().as_ptr(), received.raw().as_ptr());
+        for new in [sent, received] {
+            let [link, log] = [new.delta_from(&old.to_base()), new.delta_from(&old.to_base())];
+            assert_eq!(link.as_ref().unwrap().as_ptr(), log.as_ref().unwrap().as_ptr());
+            for base in [old.to_base(), old.to_base().slice(..text.len() - 9), text.slice(..text.len() - 1)] {
+                let instructions = new.delta_from(&base).unwrap();
+                assert_eq!(delta::apply(&base, &instructions, text.len()).unwrap(), text);
             }
-            None => Body::raw(body.clone()),
-        })
+        }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) fn encode(outgoing: Vec<Outgoing>, deltas: &mut Deltas) -> Messages {
         let is_large = next.size_bytes() >= STATE_BYTES_MIN;
         let Outgoing { mut message, mut body, subject } = next;
         if is_large && let Some(subject) = subject {
-            let parts = Parts::new(&message, body.as_ref().map(PackedBody::raw));
+            let parts = Parts::new(&message, body.as_ref());
             if let Some(delta) = deltas.sender.encode(index, subject, &parts, now) {
                 if !delta.state.is_empty() {
                     (message, body) = (Bytes::new(), None);
@@ -94,17 +94,14 @@ pub(crate) fn decode(frame: Messages, deltas: &mut Deltas, mut report: impl FnMu
                     report(Skipped::BadBase);
                     continue;
                 };
-                let (bytes, raw) = parts.into_message_and_body();
-                incoming.add(bytes, raw)
+                let (bytes, body) = parts.into_message_and_body();
+                incoming.add(bytes, body)
             }
             delta => unpack(body, &mut bytes_left).and_then(|body| {
-                let raw = body.as_ref().map(PackedBody::raw);
                 if let Some(delta) = delta {
-                    deltas.receiver.keep(delta.subject, &Parts::new(&bytes, raw));
+                    deltas.receiver.keep(delta.subject, &Parts::new(&bytes, body.as_ref()));
                 }
-                incoming.add(bytes, raw.cloned())?;
-                incoming.bodies.extend(body);
-                Ok(())
+                incoming.add(bytes, body)
             }),
         };
         if let Err(error) = added {
@@ -120,14 +117,15 @@ pub(crate) fn decode(frame: Messages, deltas: &mut Deltas, mut report: impl FnMu
 
 impl Incoming {
     /// Decodes a message, and puts its body back into it.
-    fn add(&mut self, bytes: Bytes, body: Option<Bytes>) -> Result<(), Malformed> {
+    fn add(&mut self, bytes: Bytes, body: Option<PackedBody>) -> Result<(), Malformed> {
         let (parent, bytes) = traces::open(bytes);
         let mut message = Message::decode(bytes)?;
         if let Some(body) = body {
             let (Message::Replicate { record, .. } | Message::Relay { record, .. }) = &mut message else {
                 return Err(Malformed("message of a packed body"));
             };
-            record.body = body;
+            record.body = body.raw().clone();
+            self.bodies.push(body);
         }
         self.parents.extend(parent.map(|parent| (self.messages.len(), parent)));
         self.messages.push(message);

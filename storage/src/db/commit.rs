@@ -21,6 +21,7 @@ use crate::memtable::Memtable;
 use crate::metrics::Counters;
 use crate::names;
 use crate::options::{Background, Options};
+use crate::packed::PackedBody;
 use crate::record::{Durability, Op};
 use crate::wal::deltas::{DeltaEncoder, StagedBases};
 use crate::wal::format::{Delta, FrameBuilder};
@@ -157,14 +158,18 @@ impl Inner {
                 let (mut body, mut delta) = (Body::default(), None);
                 if let Op::Put { key, record } | Op::Merge { key, record } = op {
                     let raw = &record.body;
-                    delta = bases.as_ref().and_then(|bases| deltas.encode(key, raw, bases));
-                    body = if delta.is_some() {
-                        // The copy has the same reason as in `detach`.
-                        Body::of_delta(Bytes::copy_from_slice(raw))
-                    } else {
-                        let stored = supplied.and_then(|(_, body)| body.stored_form_of(raw));
-                        detach(stored.unwrap_or_else(|| pack(&self.options, raw.clone())), raw)
-                    };
+                    let supplied = supplied.map(|(_, body)| body).filter(|body| body.is_form_of(raw));
+                    if let Some(bases) = bases.as_ref().filter(|_| deltas.is_large(raw.len())) {
+                        let forms = supplied.cloned().unwrap_or_else(|| PackedBody::pack(raw.clone()));
+                        delta = deltas.encode(key, &forms, bases);
+                        if delta.is_some() {
+                            body = Body::of_delta(forms.to_base());
+                        }
+                    }
+                    if delta.is_none() {
+                        let stored = supplied.map(PackedBody::stored_form);
+                        body = detach(stored.unwrap_or_else(|| pack(&self.options, raw.clone())), raw);
+                    }
                 }
                 if let Some(bases) = &mut bases {
                     bases.note(kind_of(op), op.key(), &body);

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::format::{Delta, LoggedBody, LoggedOp};
 use crate::error::Error;
 use crate::fragment::{Body, Fragment, Kind, Value};
+use crate::packed::PackedBody;
 
 /// Smaller bodies neither become a base nor replace one. This is part of the format.
 const BASE_BYTES_MIN: usize = 512;
@@ -59,11 +60,9 @@ impl DeltaEncoder {
         body_bytes >= self.bytes_min
     }
 
-    /// Returns the delta to log in place of `raw`, if there is a small one.
-    pub(crate) fn encode(&mut self, key: &[u8], raw: &[u8], staged: &StagedBases) -> Option<Delta> {
-        if !self.is_large(raw.len()) {
-            return None;
-        }
+    /// Returns the delta to log in place of a large body, if there is a small one.
+    pub(crate) fn encode(&mut self, key: &[u8], body: &PackedBody, staged: &StagedBases) -> Option<Delta> {
+        let raw = body.raw();
         let base = staged.0.get(key).or_else(|| self.bases.get(key))?;
         if !self.is_large(base.raw_len as usize) {
             return None;
@@ -75,7 +74,7 @@ impl DeltaEncoder {
                 return None;
             }
         }
-        let Some(instructions) = delta::if_small(&base.load()?, raw) else {
+        let Some(instructions) = body.delta_from(&base.load()?) else {
             self.wasted_bytes = self.wasted_bytes.min(WASTED_BYTES_MAX) + raw.len();
             return None;
         };
@@ -201,14 +200,14 @@ mod tests {
         let mut attempts = 0;
         for _ in 0..10 * RETRY_DIVISOR {
             let before = encoder.wasted_bytes;
-            assert!(encoder.encode(b"plain", &other, &staged).is_none());
+            assert!(encoder.encode(b"plain", &PackedBody::pack(other.clone()), &staged).is_none());
             attempts += usize::from(encoder.wasted_bytes > before);
         }
         assert_eq!(attempts, 10);
         // They hold up neither a key that has deltas nor a much larger one.
         for (key, body) in [("edited", base), ("large", large)] {
             encoder.wasted_bytes = WASTED_BYTES_MAX + other.len();
-            assert!(encoder.encode(key.as_bytes(), &body, &staged).is_some(), "{key}");
+            assert!(encoder.encode(key.as_bytes(), &PackedBody::pack(body), &staged).is_some(), "{key}");
         }
     }
 }

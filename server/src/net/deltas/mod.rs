@@ -14,6 +14,7 @@ pub(crate) use pool::{BASE_BYTES_MAX, Pool};
 
 use bytes::Bytes;
 use merganser_core::base::xxh3_64_with_seed;
+use merganser_storage::PackedBody;
 use receiver::Receiver;
 use sender::Sender;
 use std::sync::Arc;
@@ -45,35 +46,34 @@ impl Deltas {
 
 /// An encoded message. Its large part is in `state` whether or not the body travels apart, so that either form can
 /// be the base of the other.
-#[derive(Clone)]
 pub(crate) struct Parts {
     /// The message without its body, or empty if `state` is the whole message.
     head: Bytes,
-    state: Bytes,
+    state: PackedBody,
 }
 
 impl Parts {
-    pub(crate) fn new(message: &Bytes, body: Option<&Bytes>) -> Parts {
+    pub(crate) fn new(message: &Bytes, body: Option<&PackedBody>) -> Parts {
         match body {
             Some(body) => Parts { head: message.clone(), state: body.clone() },
-            None => Parts { head: Bytes::new(), state: message.clone() },
+            None => Parts { head: Bytes::new(), state: PackedBody::pack(message.clone()) },
         }
     }
 
-    pub(crate) fn into_message_and_body(self) -> (Bytes, Option<Bytes>) {
-        if self.head.is_empty() { (self.state, None) } else { (self.head, Some(self.state)) }
+    pub(crate) fn into_message_and_body(self) -> (Bytes, Option<PackedBody>) {
+        if self.head.is_empty() { (self.state.raw().clone(), None) } else { (self.head, Some(self.state)) }
     }
 
     fn size_bytes(&self) -> usize {
-        self.head.len() + self.state.len()
+        self.head.len() + self.state.raw().len()
     }
 
-    /// Copies the parts, which may be slices that would keep a whole frame or buffer alive.
-    fn copied(&self) -> Parts {
-        Parts { head: Bytes::copy_from_slice(&self.head), state: Bytes::copy_from_slice(&self.state) }
+    /// Returns the parts in buffers of their own, so that they keep no frame and no earlier base alive.
+    fn to_base(&self) -> Parts {
+        Parts { head: Bytes::copy_from_slice(&self.head), state: PackedBody::pack(self.state.to_base()) }
     }
 
     fn checksum(&self) -> u64 {
-        xxh3_64_with_seed(&self.state, xxh3_64_with_seed(&self.head, 0))
+        xxh3_64_with_seed(self.state.raw(), xxh3_64_with_seed(&self.head, 0))
     }
 }

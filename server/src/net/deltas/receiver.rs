@@ -5,6 +5,7 @@ use super::pool::Pool;
 use super::{PARTS_BYTES_MAX, Parts, Subject};
 use merganser_core::base::delta;
 use merganser_proto::internal::v1::Delta;
+use merganser_storage::PackedBody;
 use std::sync::Arc;
 
 pub(crate) struct Receiver {
@@ -20,7 +21,7 @@ impl Receiver {
 
     /// Keeps a message that arrived whole as a base.
     pub(crate) fn keep(&mut self, subject: Subject, parts: &Parts) {
-        self.lacks_base |= !self.bases.insert(subject, parts.copied(), ());
+        self.lacks_base |= !self.bases.insert(subject, parts.to_base(), ());
     }
 
     /// Restores a message, which becomes the next base. Returns `None` if its base is missing or wrong.
@@ -28,7 +29,7 @@ impl Receiver {
     pub(crate) fn decode(&mut self, entry: &Delta, bytes_left: &mut usize) -> Option<Parts> {
         let parts = self.apply(entry, bytes_left);
         self.lacks_base |= match &parts {
-            Some(parts) => !self.bases.insert(entry.subject, parts.clone(), ()),
+            Some(parts) => !self.bases.insert(entry.subject, parts.to_base(), ()),
             None => true,
         };
         parts
@@ -38,7 +39,7 @@ impl Receiver {
         let (base, ()) = self.bases.remove(entry.subject)?;
         let bytes_max = PARTS_BYTES_MAX.min(*bytes_left);
         let head = delta::apply(&base.head, &entry.head, bytes_max)?;
-        let state = delta::apply(&base.state, &entry.state, bytes_max - head.len())?;
+        let state = PackedBody::from_delta(base.state.raw(), &entry.state, bytes_max - head.len())?;
         let parts = Parts { head, state };
         *bytes_left -= parts.size_bytes();
         (parts.checksum() == entry.checksum).then_some(parts)

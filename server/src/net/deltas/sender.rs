@@ -54,7 +54,7 @@ impl Sender {
         let mut entry = Delta { message: index, subject, ..Delta::default() };
         if let Some((base, usage)) = self.bases.remove(subject) {
             self.dropped.insert(subject);
-            if let Some(state) = delta::if_small(&base.state, &parts.state) {
+            if let Some(state) = parts.state.delta_from(base.state.raw()) {
                 entry.state = state;
                 entry.head = delta::between(&base.head, &parts.head);
                 entry.checksum = parts.checksum();
@@ -68,7 +68,7 @@ impl Sender {
             return None;
         }
         let expires_at = now + if is_trial { TRIAL_LIFETIME } else { BASE_LIFETIME };
-        if !self.bases.insert(subject, parts.copied(), Usage { is_trial, expires_at }) {
+        if !self.bases.insert(subject, parts.to_base(), Usage { is_trial, expires_at }) {
             return None;
         }
         self.dropped.remove(&subject);

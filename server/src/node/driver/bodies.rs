@@ -1,5 +1,5 @@
-//! Carries the compressed form of a large body between the links and storage, past core, which sees only raw
-//! bytes. So a value is compressed once for the cluster.
+//! Carries the compressed form or the delta of a large body between the links and storage, past core, which sees
+//! only raw bytes. So each is computed once for the cluster.
 //!
 //! Core passes a body on without copying it, so its address identifies it. An entry keeps that memory alive,
 //! so the address cannot be reused. If an entry is missing, storage compresses the body itself.
