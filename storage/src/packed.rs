@@ -10,6 +10,9 @@ use crate::fragment::Body;
 use crate::limits::BODY_BYTES_MAX;
 use crate::options::{LARGE_VALUE_BYTES, VALUE_ZSTD_LEVEL};
 
+/// A body holds a base of at most this many times its own size, because queues count only the body.
+const BASE_RATIO_MAX: usize = 2;
+
 /// A body and its shorter forms, for [`Db::submit_packed`](crate::Db::submit_packed). Each form is derived from
 /// another, so they always agree. Clones share them.
 #[derive(Debug, Clone)]
@@ -57,12 +60,12 @@ impl PackedBody {
     /// Applies a delta to `base`. Returns `None` if it is malformed, or if its result exceeds `bytes_max`.
     pub fn from_delta(base: &Bytes, instructions: &[u8], bytes_max: usize) -> Option<PackedBody> {
         let raw = delta::apply(base, instructions, bytes_max)?;
-        Some(PackedBody(Arc::new(Forms {
-            detached: raw.clone().into(),
-            delta: (base.clone(), Some(Bytes::copy_from_slice(instructions))).into(),
-            raw,
-            ..Forms::default()
-        })))
+        let mut delta = OnceLock::new();
+        // The log's limits count the body, so its delta must not be longer.
+        if instructions.len() <= raw.len() && base.len() <= BASE_RATIO_MAX * raw.len() {
+            delta = OnceLock::from((base.clone(), Some(Bytes::copy_from_slice(instructions))));
+        }
+        Some(PackedBody(Arc::new(Forms { detached: raw.clone().into(), delta, raw, ..Forms::default() })))
     }
 
     /// Returns the uncompressed body.
@@ -87,6 +90,9 @@ impl PackedBody {
     /// Returns the delta from `base`, if it is small. Callers whose base is the same buffer share the work.
     pub fn delta_from(&self, base: &Bytes) -> Option<Bytes> {
         let compute = || delta::if_small(base, self.raw());
+        if base.len() > BASE_RATIO_MAX * self.raw().len() {
+            return compute();
+        }
         let (known_base, known) = self.0.delta.get_or_init(|| (base.clone(), compute()));
         if std::ptr::eq(&known_base[..], &base[..]) { known.clone() } else { compute() }
     }
@@ -128,5 +134,13 @@ mod tests {
                 assert_eq!(delta::apply(&base, &instructions, text.len()).unwrap(), text);
             }
         }
+    }
+
+    #[test]
+    fn a_large_base_is_not_held() {
+        let (base, sent) = (Bytes::from(vec![7; 3_000]), PackedBody::pack(vec![7; 1_000].into()));
+        let received = PackedBody::from_delta(&base, &sent.delta_from(&base).unwrap(), 1_000).unwrap();
+        assert_eq!(received.raw(), sent.raw());
+        assert!(base.is_unique());
     }
 }

@@ -1,6 +1,7 @@
 //! Tests deltas in the log: their size, their bounds, and what happens when a base is lost.
 
 use bytes::Bytes;
+use merganser_primitives::delta;
 use merganser_storage::fs::sim::{Fault, FaultEffect, OpKind, SimFs};
 use merganser_storage::*;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -149,6 +150,29 @@ fn writer_and_reader_agree_on_the_base() {
             db.write(ops[split..].to_vec(), Durability::Sync).unwrap();
             assert_eq!((db.metrics().log_deltas, recovered(&fs)), (deltas, Some(document.record())));
         }
+    }
+}
+
+#[test]
+fn a_supplied_delta_needs_the_logs_base() {
+    // Empty instructions pad the supplied delta, so that the log's size shows whether it was used.
+    for (is_same_base, padding, is_used) in
+        [(true, 8_000, true), (false, 8_000, false), (true, BODY_BYTES, false)]
+    {
+        let (fs, mut document) = (SimFs::new(), Document::new());
+        let (db, _) = open_with(&fs, options()).unwrap();
+        db.write(vec![document.put(), document.put()], Durability::Sync).unwrap();
+        let base = if is_same_base { db.get(b"k").unwrap().unwrap().body } else { document.edit().body };
+        let (record, logged) = (document.edit(), db.metrics().log_bytes);
+        let instructions = [delta::between(&base, &record.body).to_vec(), vec![0; padding]].concat();
+        let supplied = PackedBody::from_delta(&base, &instructions, BODY_BYTES).unwrap();
+        let ops = vec![Op::Put { key: "k".into(), record }];
+        db.submit_packed(vec![Write { ticket: 1, ops, durability: Durability::Sync }], |_| {
+            Some(supplied.clone())
+        });
+        run_until_idle(&db);
+        assert_eq!(db.metrics().log_bytes - logged > padding as u64, is_used);
+        assert_eq!((db.metrics().log_deltas, recovered(&fs)), (2, Some(document.record())));
     }
 }
 
