@@ -6,13 +6,13 @@
 
 use crate::{
     cluster::Cluster,
-    point::Policy,
     steady::{Clients, PhaseStats, connect},
 };
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use merganser_client::Keyspace;
+use merganser_load::point::Policy;
 use rand::RngCore;
 use serde_json::{Value, json};
 use std::{

@@ -6,13 +6,13 @@
 
 use crate::{
     cluster::Cluster,
-    process,
     runner::{Settings, is_selected, wait_until_idle},
 };
 use anyhow::{Result, ensure};
 use clap::Args;
 use futures::future::try_join_all;
 use merganser_client::{Context, Keyspace, Quorum, proto as v1};
+use merganser_load::{keyspace::create_named_keyspace, process};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -192,7 +192,7 @@ async fn fill(
         write_back_never: true,
         ..Default::default()
     };
-    crate::cluster::create_named_keyspace(&cluster.client, name, settings).await?;
+    create_named_keyspace(&cluster.client, name, settings).await?;
     let keyspace = cluster.client.keyspace(name).with_timeout(Duration::from_secs(30));
     let to_all = keyspace.with_write(Quorum::All);
     let mut documents = Vec::new();

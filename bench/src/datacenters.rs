@@ -6,19 +6,21 @@
 //! would have its own machines, so its nodes run only on otherwise idle processors. They still share the disk.
 
 use crate::{
-    caller::Caller,
     cluster::{Cluster, NODES},
-    load::{Load, LoadStats},
-    metrics::{Latency, ratio, sum},
-    point::{Keys, Mix, Point, Policy},
     wan::Wan,
-    workload::Records,
 };
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{Client, proto::quorum::Level};
+use merganser_load::{
+    caller::Caller,
+    load::{Load, LoadStats},
+    metrics::{Latency, ratio, sum},
+    point::{Keys, Mix, Point, Policy},
+    workload::Records,
+};
 use rand::{SeedableRng, rngs::SmallRng};
 use serde::Serialize;
 use serde_json::json;
@@ -141,7 +143,7 @@ pub(crate) async fn run(options: &Datacenters, binary: &Path, dir: &Path, as_jso
         let missed = Workload::store(two, &puts).await?;
         let before = Sample::take(two, wan).await?;
         heal(two, wan).await?;
-        healing.push(Sample::take(two, wan).await?.since(&before, policy, missed.records.len() as u64));
+        healing.push(Sample::take(two, wan).await?.since(&before, policy, missed.records.count() as u64));
         missed.check_other_datacenter().await?;
     }
     let round_trip_ms = options.round_trip_ms;
@@ -220,7 +222,7 @@ impl Workload<'_> {
             let entry = keys.get(self.records.key(record)).await?;
             entry.value()?.map(drop).context("a write is missing in the other datacenter after healing")
         };
-        stream::iter(0..self.records.len()).map(check).buffer_unordered(64).try_collect().await
+        stream::iter(0..self.records.count()).map(check).buffer_unordered(64).try_collect().await
     }
 }
 

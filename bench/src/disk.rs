@@ -3,9 +3,9 @@
 //! Three concurrent writers model three nodes that share a disk. The file is written in full beforehand, like
 //! a node's recycled write-ahead logs.
 
-use crate::metrics::Latency;
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
+use merganser_load::metrics::Latency;
 use std::{
     fs::File,
     os::unix::fs::FileExt,

@@ -1,19 +1,14 @@
 //! Measures the change feed: what reading changes costs among few and many keys, how soon a consumer learns of a
 //! write, and what the feed adds to the cost of a put.
 
-use crate::{
-    cluster::{Cluster, create_named_keyspace},
-    point::Policy,
-    process,
-    runner::Settings,
-    workload::random_value,
-};
+use crate::{cluster::Cluster, runner::Settings};
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{FeedEvent, Keyspace, Write, proto::KeyspaceSettings};
+use merganser_load::{keyspace::create_named_keyspace, point::Policy, process, workload::random_value};
 use rand::Rng as _;
 use serde_json::{Value, json};
 use std::{

@@ -4,7 +4,7 @@
 //! ways: multiplexed like HTTP/2, and with a connection for each request in flight like HTTP/1.1. The four ways
 //! alternate in short windows, so that background load on the machine affects them equally.
 
-use crate::{cluster::Cluster, point::Policy, process, runner::Settings};
+use crate::{cluster::Cluster, runner::Settings};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::{http1, http2};
 use hyper::{Request, StatusCode, Uri, header::HOST};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use merganser_load::{point::Policy, process};
 use merganser_proto::v1::{self, kv_client::KvClient, sibling::Content};
 use serde_json::json;
 use std::{

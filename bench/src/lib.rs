@@ -1,13 +1,9 @@
-//! The load generator. One run measures a cluster's CPU cost and latency together with two baselines: gRPC
+//! The benchmarks. One run measures a cluster's CPU cost and latency together with two baselines: gRPC
 //! alone and the disk alone.
 //!
 //! ```text
-//!   point ──▶ session ──▶ cluster (three nodes) or floor (a bare gRPC server), as processes
-//!        └──▶ running ──▶ nodes that are already running: `merganser bench`
-//!                 │
-//!                 ├─▶ load ──▶ workload (key choice) ──▶ caller (unary, pipelined) ──▶ servers
-//!                 │
-//!                 └─▶ process (CPU, bytes written), the nodes' own counters ──▶ results ──▶ report
+//!   point ──▶ runner ──▶ cluster (three nodes) or floor (a bare gRPC server), as processes
+//!                └─────▶ merganser-load (the load generator) ──▶ results ──▶ report
 //! ```
 //!
 //! A *point* is one benchmark configuration, taken from the command line or from the standard table in
@@ -19,7 +15,6 @@
 
 mod backup;
 mod baseline;
-mod caller;
 mod cluster;
 mod collection;
 mod compare;
@@ -28,33 +23,29 @@ mod datacenters;
 mod disk;
 mod feed;
 mod http;
-mod load;
 mod merges;
-mod metrics;
 mod noisy_neighbour;
 mod open_conflicts;
 mod outage;
-mod point;
-mod process;
 mod queue_head;
 mod replicated_types;
 mod report;
 mod runner;
-mod running;
 mod soak;
 mod steady;
 mod timeline;
 mod wan;
 mod watch;
-mod workload;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
-use point::{Point, Target};
-use runner::{Runner, Settings, Times};
+use merganser_load::{
+    measurement::Times,
+    point::{Point, Target},
+    text::format_point,
+};
+use runner::{Runner, Settings};
 use std::path::PathBuf;
-
-pub use running::{Measured, Running};
 
 /// Measures a Merganser cluster of three nodes on this machine.
 #[derive(Debug, Parser)]
@@ -282,7 +273,7 @@ async fn run(command: Command) -> Result<()> {
             if how.json {
                 println!("{}", serde_json::to_string_pretty(&metrics)?);
             } else {
-                print!("{}", report::format_point(&metrics));
+                print!("{}", format_point(&metrics));
             }
             Ok(())
         }

@@ -3,12 +3,14 @@
 //! Each writer keeps saving its own copy with a new value in its own field, and never reads. Every put therefore
 //! lacks the others' edits, and calls the plugin.
 
-use crate::cluster::{Cluster, create_named_keyspace};
-use crate::{process, runner::Settings};
+use crate::cluster::Cluster;
+use crate::runner::Settings;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use futures::future::try_join_all;
 use merganser_client::{Context, Keyspace, proto as v1};
+use merganser_load::keyspace::create_named_keyspace;
+use merganser_load::process;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -7,12 +7,12 @@
 
 use crate::{
     cluster::Cluster,
-    point::Policy,
     steady::{Clients, PhaseStats, connect},
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use merganser_client::{Client, proto as v1};
+use merganser_load::point::Policy;
 use serde_json::json;
 use std::{
     path::{Path, PathBuf},

@@ -1,12 +1,13 @@
 //! Measures how long it takes to list a few conflicts among many keys, to try a plugin on many conflicts, and to
 //! settle those by attaching it.
 
-use crate::cluster::{Cluster, create_named_keyspace};
+use crate::cluster::Cluster;
 use anyhow::{Result, ensure};
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use merganser_client::proto::{self as v1, dry_run_request::Candidate, policy_answer::Kind};
 use merganser_client::{Client, KeyspaceUpdate, Quorum, Write};
+use merganser_load::keyspace::create_named_keyspace;
 use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -10,12 +10,12 @@
 
 use crate::{
     cluster::Cluster,
-    point::Policy,
     steady::{Clients, connect},
 };
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use merganser_client::{Client, Quorum};
+use merganser_load::point::Policy;
 use rand::{RngCore, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 use std::{

@@ -1,16 +1,16 @@
 //! Measures what it costs to read the first live key of a partition behind many tombstones.
 
-use crate::{
-    cluster::{ClusterOptions, NODES},
-    metrics::{self, Latency},
-    point::Policy,
-    workload::random_value,
-};
+use crate::cluster::{ClusterOptions, NODES};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use merganser_client::{Client, Keyspace};
+use merganser_load::{
+    metrics::{self, Latency},
+    point::Policy,
+    workload::random_value,
+};
 use std::time::{Duration, Instant};
 
 const PARTITION: &str = "queue";

@@ -1,10 +1,10 @@
 //! Clients that send requests at a steady rate and record latency and errors per phase. The `outage` and
 //! `beside` benchmarks disturb the cluster while they run.
 
-use crate::{load::drive, metrics::Latency};
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use merganser_client::{Client, Keyspace};
+use merganser_load::{load::drive, metrics::Latency};
 use serde_json::{Value, json};
 use std::{
     cell::{Cell, RefCell},

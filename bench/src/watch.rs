@@ -7,9 +7,7 @@
 
 use crate::{
     cluster::Cluster,
-    point::Policy,
-    process,
-    runner::{Settings, Times},
+    runner::Settings,
     steady::{Clients, connect},
 };
 use anyhow::{Result, bail, ensure};
@@ -17,6 +15,7 @@ use clap::Args;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{Error, WatchEvent};
+use merganser_load::{measurement::Times, point::Policy, process};
 use serde_json::json;
 use std::{
     path::Path,

@@ -1,11 +1,11 @@
 //! `bench`: measures a running cluster under load, and prints the results as text or JSON.
 //!
-//! The load generator is in the `merganser-bench` crate.
+//! The load generator is in the `merganser-load` crate.
 
 use crate::{args::Global, failure::Exit, output::Output};
 use anyhow::Result;
 use clap::Args;
-use merganser_bench::Running;
+use merganser_load::Running;
 
 #[derive(Debug, Args)]
 #[command(

@@ -52,6 +52,16 @@ fn tests_reuse_the_programs_build() {
     );
 }
 
+#[test]
+fn program_compiles_no_benchmarks() {
+    let units = units(&["build"]);
+    let compiles = |name: &str| units.iter().any(|unit| unit["target"]["name"] == name);
+    assert!(compiles("merganser_load"));
+    for name in ["merganser_bench", "plotters"] {
+        assert!(!compiles(name), "the program depends on {name}");
+    }
+}
+
 /// Only debug assertions compile in the mutants and enable the tests' shared plugin cache.
 #[test]
 fn release_build_has_no_mutants() {

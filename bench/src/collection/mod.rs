@@ -2,16 +2,17 @@
 
 mod writer;
 
-use crate::{
-    cluster::{Cluster, ClusterOptions, NODES, create_named_keyspace},
+use crate::cluster::{Cluster, ClusterOptions, NODES};
+use anyhow::{Result, ensure};
+use clap::Args;
+use merganser_client::proto::KeyspaceSettings;
+use merganser_load::{
+    keyspace::create_named_keyspace,
     load::drive,
     metrics::{self, or_dash, ratio},
     point::Policy,
     process,
 };
-use anyhow::{Result, ensure};
-use clap::Args;
-use merganser_client::proto::KeyspaceSettings;
 use std::{
     cell::Cell,
     time::{Duration, Instant},

@@ -1,10 +1,10 @@
 //! Writes the keys of one keyspace, and counts those that are due for collection.
 
-use crate::workload::random_value;
 use anyhow::Result;
 use clap::ValueEnum;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use merganser_client::{Context, Keyspace};
+use merganser_load::workload::random_value;
 use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,

@@ -1,10 +1,11 @@
 //! One interface to the clients of all compared systems.
 
 use super::{etcd, redis};
-use crate::cluster::{Cluster, create_named_keyspace};
+use crate::cluster::Cluster;
 use anyhow::Result;
 use bytes::Bytes;
 use merganser_client::{Client, Context, Keyspace, proto as v1};
+use merganser_load::keyspace::create_named_keyspace;
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
 /// A client with one request in flight.

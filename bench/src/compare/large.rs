@@ -10,11 +10,10 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, NODES},
-    metrics::Latency,
-    point::Transport,
     runner::Settings,
 };
 use anyhow::Result;
+use merganser_load::{metrics::Latency, point::Transport};
 use merganser_ports::Port;
 use std::{path::Path, time::Duration};
 

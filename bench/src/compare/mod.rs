@@ -16,14 +16,17 @@ mod tables;
 
 use crate::{
     cluster::{self, Cluster, NODES},
-    metrics::{Metrics, ratio},
-    point::{Keys, Mix, Point, Transport},
-    process,
-    runner::{Runner, Settings, Times, is_selected},
+    runner::{Runner, Settings, is_selected},
 };
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use connection::{Connection, Writer};
+use merganser_load::{
+    measurement::Times,
+    metrics::{Metrics, ratio},
+    point::{Keys, Mix, Point, Transport},
+    process,
+};
 use merganser_ports::Port;
 use sample::{Sample, System, Workload};
 use std::{

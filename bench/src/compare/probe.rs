@@ -1,8 +1,9 @@
 //! Measures the machine's own stalls beside a benchmark: how late a sleeping thread wakes up, and how long the sync
 //! of a small write takes. A server cannot answer faster than these.
 
-use crate::{disk::SyncedFile, metrics::Latency};
+use crate::disk::SyncedFile;
 use anyhow::{Result, anyhow};
+use merganser_load::metrics::Latency;
 use std::{
     path::Path,
     sync::{

@@ -3,15 +3,15 @@
 //! All clients share the keys. A put draws again if its key has one in flight, so that no conflicts arise.
 
 use super::connection::Connection;
-use crate::{
+use crate::runner;
+use anyhow::{Result, ensure};
+use futures::future::{try_join, try_join_all};
+use merganser_load::{
     load::{pace, seeded},
     metrics::{Latency, UsageSample, ratio},
     point::{Keys, Mix, size_text},
-    runner,
     workload::Sampler,
 };
-use anyhow::{Result, ensure};
-use futures::future::{try_join, try_join_all};
 use rand::{RngCore, SeedableRng, rngs::SmallRng};
 use std::{
     cell::{Cell, RefCell},

@@ -1,7 +1,7 @@
 //! Formats the results of a comparison as Markdown.
 
 use super::sample::{STEAL_SHARE_MAX, Sample};
-use crate::{
+use merganser_load::{
     metrics::{Metrics, NodeCounters, ratio},
     point::{Mix, size_text},
 };
@@ -100,10 +100,8 @@ pub(super) fn costs(results: &[Metrics], network_threads: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        compare::{STEADY, sample::Workload},
-        metrics::Latency,
-    };
+    use crate::compare::{STEADY, sample::Workload};
+    use merganser_load::metrics::Latency;
 
     fn sample((system, server_us): (&str, f64)) -> Sample {
         Sample {

@@ -1,8 +1,8 @@
 //! Adds words to one value of each type. Every type stores a recent word as it is, so a search finds lost edits.
 
-use crate::workload::random_value;
 use anyhow::{Context as _, Result};
 use merganser_client::{Keyspace, Patch};
+use merganser_load::workload::random_value;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 

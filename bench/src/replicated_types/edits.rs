@@ -6,11 +6,12 @@
 use super::editor::{Editor, Kind};
 use super::{ELEMENTS_PER_OPERATION, Subject, TIMEOUT, random_uuid};
 use crate::cluster::NODES;
-use crate::metrics::{or_dash, sum};
-use crate::{process, runner::wait_until_idle, wan::Wan};
+use crate::{runner::wait_until_idle, wan::Wan};
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join, stream::BoxStream};
 use merganser_client::{Client, Error, WatchEvent};
+use merganser_load::metrics::{or_dash, sum};
+use merganser_load::process;
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

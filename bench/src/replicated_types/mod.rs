@@ -5,9 +5,7 @@
 mod editor;
 mod edits;
 
-use crate::cluster::{COMPILE_TIMEOUT, Cluster, NODES, create_named_keyspace};
-use crate::metrics::or_dash;
-use crate::process;
+use crate::cluster::{COMPILE_TIMEOUT, Cluster, NODES};
 use crate::runner::{Settings, is_selected, wait_until_idle};
 use crate::wan::Wan;
 use anyhow::{Context as _, Result, ensure};
@@ -15,6 +13,9 @@ use bytes::Bytes;
 use clap::Args;
 use futures::future::try_join_all;
 use merganser_client::{Error, Keyspace, proto as v1};
+use merganser_load::keyspace::create_named_keyspace;
+use merganser_load::metrics::or_dash;
+use merganser_load::process;
 use merganser_proto::v1::kv_client::KvClient;
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -10,11 +10,11 @@ use super::{
     queue::Queue,
     sessions::Sessions,
 };
-use crate::{cluster::create_named_keyspace, load::drive, metrics::Latency};
 use anyhow::{Context as _, Result, bail};
 use futures::future::{join_all, try_join_all};
 use hdrhistogram::Histogram;
 use merganser_client::{Client, Keyspace, proto::KeyspaceSettings};
+use merganser_load::{keyspace::create_named_keyspace, load::drive, metrics::Latency};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,

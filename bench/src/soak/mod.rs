@@ -18,14 +18,12 @@ mod sample;
 mod sessions;
 mod summary;
 
-use crate::{
-    cluster::{Cluster, ClusterOptions, NODES},
-    metrics::{Latency, ratio},
-};
+use crate::cluster::{Cluster, ClusterOptions, NODES};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use consumer::Consumer;
 use hdrhistogram::Histogram;
+use merganser_load::metrics::{Latency, ratio};
 use mix::Mix;
 use sample::Sample;
 use std::{

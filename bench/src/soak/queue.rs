@@ -1,10 +1,10 @@
 //! A queue in one partition. Its consumer always scans from the start, so it meets every item that comes back.
 
 use super::ledger::{Ledger, increment, is_uncertain};
-use crate::workload::random_value;
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, future::join_all};
 use merganser_client::{Entry, Keyspace, key, key_parts};
+use merganser_load::workload::random_value;
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,

@@ -1,13 +1,13 @@
 //! The values that are recorded over time.
 
 use super::{KILLED, mix::Mix};
-use crate::{
-    cluster::{Cluster, NODES},
+use crate::cluster::{Cluster, NODES};
+use anyhow::Result;
+use hdrhistogram::Histogram;
+use merganser_load::{
     metrics::{self, Latency, or_dash},
     process,
 };
-use anyhow::Result;
-use hdrhistogram::Histogram;
 use std::fmt;
 
 /// What must become of a value after the load.

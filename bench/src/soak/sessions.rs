@@ -1,10 +1,10 @@
 //! Sessions that are written once and expire. Each must be readable until then, and never afterwards.
 
 use super::ledger::{Ledger, increment};
-use crate::workload::random_value;
 use anyhow::Result;
 use futures::TryStreamExt as _;
 use merganser_client::{Keyspace, State};
+use merganser_load::workload::random_value;
 use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,

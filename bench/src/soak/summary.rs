@@ -4,7 +4,7 @@ use super::{
     Recording, Schedule,
     sample::{Kind, series},
 };
-use crate::metrics::{Latency, or_dash, ratio};
+use merganser_load::metrics::{Latency, or_dash, ratio};
 
 /// The second quarter and the last. The first has the outage.
 const COMPARED: [usize; 2] = [1, 3];

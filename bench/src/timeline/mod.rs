@@ -8,14 +8,17 @@ mod summary;
 
 use crate::{
     cluster::Cluster,
-    load::Load,
-    metrics::{self, Latency, NodeCounters},
-    point::{self, Keys, Mix, Point, Policy},
-    runner::{Runner, Settings, Times},
+    runner::{Runner, Settings},
 };
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use merganser_client::proto as v1;
+use merganser_load::{
+    load::Load,
+    measurement::Times,
+    metrics::{self, Latency, NodeCounters},
+    point::{self, Keys, Mix, Point, Policy},
+};
 use serde::Serialize;
 use std::{collections::BTreeMap, fs::File, io::Write, path::PathBuf, time::Duration};
 use summary::Summary;

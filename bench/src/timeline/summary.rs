@@ -1,7 +1,7 @@
 //! Summarizes a recording: latency, amplification, and the events of the slowest seconds.
 
 use super::{EVENTS, Recording, Second};
-use crate::{
+use merganser_load::{
     metrics::{Latency, ratio},
     point::Point,
 };

@@ -7,7 +7,7 @@
 //!
 //! A closed loop measures the servers' maximum throughput. An open loop measures the latency that users see,
 //! because a slow reply does not delay the next request. Latencies are recorded only between
-//! `start_recording` and `stop_recording`. `session` measures resource usage.
+//! `start_recording` and `stop_recording`. `measurement` measures resource usage.
 
 use crate::{
     caller::Caller,
@@ -39,7 +39,7 @@ const CLOSED_IN_FLIGHT: usize = 64;
 const OPEN_IN_FLIGHT_MAX: usize = 1_024;
 
 /// State shared by all load tasks.
-pub(crate) struct Load {
+pub struct Load {
     point: Point,
     /// Connections, indexed by node.
     callers: Vec<Vec<Caller>>,
@@ -53,14 +53,18 @@ pub(crate) struct Load {
 }
 
 /// Latencies and errors recorded during a measurement.
-pub(crate) struct LoadStats {
+pub struct LoadStats {
     recording: bool,
-    pub(crate) gets: Histogram<u64>,
-    pub(crate) puts: Histogram<u64>,
-    pub(crate) errors: u64,
-    pub(crate) error: Option<String>,
+    /// Latencies of successful gets, in nanoseconds.
+    pub gets: Histogram<u64>,
+    /// Latencies of successful puts, in nanoseconds.
+    pub puts: Histogram<u64>,
+    /// The number of failed requests.
+    pub errors: u64,
+    /// The first error, if any.
+    pub error: Option<String>,
     /// Whether an open loop exceeded its limit on requests in flight.
-    pub(crate) overrun: bool,
+    pub overrun: bool,
 }
 
 impl LoadStats {
@@ -77,13 +81,14 @@ impl LoadStats {
 }
 
 impl Load {
-    pub(crate) fn new(
+    /// Creates a load without starting it. `callers` holds the connections to each node.
+    pub fn new(
         point: Point,
         callers: Vec<Vec<Caller>>,
         records: Rc<Records>,
         mut random: SmallRng,
     ) -> Rc<Load> {
-        let draw = Sampler::new(point.mix, point.keys, records.len(), &mut random);
+        let draw = Sampler::new(point.mix, point.keys, records.count(), &mut random);
         Rc::new(Load {
             point,
             callers,
@@ -102,7 +107,7 @@ impl Load {
     }
 
     /// Starts the load tasks, which end some time after [`Load::stop`]. Must run on a `LocalSet`.
-    pub(crate) fn start(self: &Rc<Load>) -> Vec<JoinHandle<()>> {
+    pub fn start(self: &Rc<Load>) -> Vec<JoinHandle<()>> {
         match self.point.rate {
             Some(rate) => vec![tokio::task::spawn_local(open_loop(Rc::clone(self), rate))],
             None => {
@@ -113,16 +118,17 @@ impl Load {
     }
 
     /// Resets the statistics and starts recording.
-    pub(crate) fn start_recording(&self) {
+    pub fn start_recording(&self) {
         *self.stats.borrow_mut() = LoadStats { recording: true, ..LoadStats::new() };
     }
 
     /// Stops recording and returns the statistics.
-    pub(crate) fn stop_recording(&self) -> LoadStats {
+    pub fn stop_recording(&self) -> LoadStats {
         self.stats.replace(LoadStats::new())
     }
 
-    pub(crate) fn stop(&self) {
+    /// Tells the load tasks to start no more requests.
+    pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 
@@ -131,13 +137,13 @@ impl Load {
     }
 
     /// Stores every record once, `in_flight` at a time.
-    pub(crate) async fn store_all(self: &Rc<Load>) -> Result<(), String> {
+    pub async fn store_all(self: &Rc<Load>) -> Result<(), String> {
         let next = Rc::new(Cell::new(0));
         let workers: Vec<_> = (0..self.point.in_flight)
             .map(|_| {
                 let (load, next) = (Rc::clone(self), Rc::clone(&next));
                 tokio::task::spawn_local(async move {
-                    while next.get() < load.records.len() {
+                    while next.get() < load.records.count() {
                         let record = next.replace(next.get() + 1);
                         load.put(record).await?;
                     }
@@ -318,7 +324,7 @@ async fn open_loop(load: Rc<Load>, rate: u32) {
 
 /// Runs `rate` operations a second for `duration`, or a closed loop if `rate` is 0, and waits for the last one.
 /// An operation gets its number and the time at which it was due.
-pub(crate) async fn drive<F: Future<Output = ()>>(
+pub async fn drive<F: Future<Output = ()>>(
     rate: u32,
     duration: Duration,
     operation: impl Fn(u64, Instant) -> F,
@@ -337,7 +343,7 @@ pub(crate) async fn drive<F: Future<Output = ()>>(
 }
 
 /// Sends each request's scheduled start time when that time arrives.
-pub(crate) fn pace(rate: u32, stop: &AtomicBool, starts: &mpsc::UnboundedSender<Instant>) {
+pub fn pace(rate: u32, stop: &AtomicBool, starts: &mpsc::UnboundedSender<Instant>) {
     let began = Instant::now();
     for number in 0_u64.. {
         let intended = began + Duration::from_nanos(number * 1_000_000_000 / u64::from(rate));
@@ -352,7 +358,7 @@ pub(crate) fn pace(rate: u32, stop: &AtomicBool, starts: &mpsc::UnboundedSender<
 }
 
 /// Returns a random number generator with a fixed seed, so that runs are repeatable.
-pub(crate) fn seeded() -> SmallRng {
+pub fn seeded() -> SmallRng {
     use rand::SeedableRng;
     let mut random = SmallRng::seed_from_u64(0x6d65_7267_616e_7365);
     let _: u64 = random.random();

@@ -1,5 +1,5 @@
 //! Benchmark results. Combines latency histograms, process resource usage and node counters into
-//! per-operation [`Metrics`]. `report` interprets and formats them.
+//! per-operation [`Metrics`]. `text` formats them.
 
 use crate::{
     point::Point,
@@ -12,20 +12,25 @@ use std::collections::BTreeMap;
 
 /// Latency quantiles, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub(crate) struct Latency {
-    pub(crate) p50_ms: f64,
-    pub(crate) p99_ms: f64,
-    pub(crate) p999_ms: f64,
-    pub(crate) max_ms: f64,
+pub struct Latency {
+    /// The median.
+    pub p50_ms: f64,
+    /// The 99th percentile.
+    pub p99_ms: f64,
+    /// The 99.9th percentile.
+    pub p999_ms: f64,
+    /// The maximum.
+    pub max_ms: f64,
 }
 
 impl Latency {
     /// Returns an empty histogram that covers one nanosecond to one minute, with three significant digits.
-    pub(crate) fn histogram() -> Histogram<u64> {
+    pub fn histogram() -> Histogram<u64> {
         Histogram::new_with_bounds(1, 60_000_000_000, 3).expect("the bounds are in order")
     }
 
-    pub(crate) fn of(histogram: &Histogram<u64>) -> Latency {
+    /// Returns the quantiles of a histogram of nanoseconds.
+    pub fn of(histogram: &Histogram<u64>) -> Latency {
         let ms = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e6;
         Latency {
             p50_ms: ms(0.5),
@@ -38,70 +43,77 @@ impl Latency {
 
 /// One measurement's results.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Metrics {
-    pub(crate) point: Point,
-    pub(crate) seconds: f64,
-    pub(crate) operations: u64,
-    pub(crate) errors: u64,
+pub struct Metrics {
+    /// The configuration that was measured.
+    pub point: Point,
+    /// Duration of the measurement, without the warm-up.
+    pub seconds: f64,
+    /// The number of successful requests.
+    pub operations: u64,
+    /// The number of failed requests.
+    pub errors: u64,
     /// The first error, if any.
-    pub(crate) error: Option<String>,
-    pub(crate) per_second: f64,
-    pub(crate) latency: Latency,
+    pub error: Option<String>,
+    /// Successful requests per second.
+    pub per_second: f64,
+    /// Latency of all successful requests.
+    pub latency: Latency,
     /// Latency of gets only. `gets` and `puts` are set when the workload has both.
-    pub(crate) gets: Option<Latency>,
-    pub(crate) puts: Option<Latency>,
+    pub gets: Option<Latency>,
+    /// Latency of puts only.
+    pub puts: Option<Latency>,
     /// Resource usage, or `None` if the servers run elsewhere.
     #[serde(flatten)]
-    pub(crate) costs: Option<Costs>,
+    pub costs: Option<Costs>,
     /// Ratios from the nodes' own counters, or `None` for the baseline server.
-    pub(crate) nodes: Option<NodeCounters>,
+    pub nodes: Option<NodeCounters>,
 }
 
 /// Resource usage of the servers and the load generator, as reported by the kernel.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Costs {
+pub struct Costs {
     /// CPU time of all servers per operation.
-    pub(crate) server_us: f64,
+    pub server_us: f64,
     /// CPU time of the load generator per operation.
-    pub(crate) client_us: f64,
+    pub client_us: f64,
     /// Server CPU time by thread name.
-    pub(crate) threads_us: BTreeMap<String, f64>,
+    pub threads_us: BTreeMap<String, f64>,
     /// Bytes that all servers wrote to disk, as accounted by the kernel. For overwrites of a file with large
     /// pages, this exceeds what reaches the disk.
-    pub(crate) accounted_bytes: f64,
+    pub accounted_bytes: f64,
     /// Share of the machine's CPU time that other processes used.
-    pub(crate) others_share: f64,
+    pub others_share: f64,
 }
 
 impl Costs {
     /// Returns the part of `server_us` that was spent on the nodes' main threads, which make all decisions.
-    pub(crate) fn main_thread_us(&self) -> f64 {
+    pub fn main_thread_us(&self) -> f64 {
         self.threads_us.iter().filter(|(name, _)| name.starts_with("node-")).map(|(_, us)| us).sum()
     }
 }
 
 /// Ratios computed from the counters of all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub(crate) struct NodeCounters {
+pub struct NodeCounters {
     /// Events handled per event loop iteration. A peer frame counts as one event.
-    pub(crate) events_per_turn: f64,
+    pub events_per_turn: f64,
     /// Writes per WAL sync.
-    pub(crate) appends_per_sync: f64,
+    pub appends_per_sync: f64,
     /// Messages per peer frame.
-    pub(crate) messages_per_frame: f64,
+    pub messages_per_frame: f64,
     /// Bytes sent between nodes per operation.
-    pub(crate) peer_bytes: f64,
+    pub peer_bytes: f64,
     /// Event loop iterations per operation.
-    pub(crate) turns: f64,
+    pub turns: f64,
     /// WAL syncs per operation.
-    pub(crate) syncs: f64,
+    pub syncs: f64,
     /// Bytes written by the WAL, flushes and compactions per operation.
-    pub(crate) written_bytes: f64,
+    pub written_bytes: f64,
 }
 
 impl NodeCounters {
     /// Computes the ratios from two samples of all nodes' metrics.
-    pub(crate) fn between(before: &[Vec<Metric>], after: &[Vec<Metric>], operations: u64) -> NodeCounters {
+    pub fn between(before: &[Vec<Metric>], after: &[Vec<Metric>], operations: u64) -> NodeCounters {
         let grown = |name: &str| sum(after, name) - sum(before, name);
         let operations = operations as f64;
         let files = ["storage_log_bytes", "storage_flushed_bytes", "storage_compacted_bytes"];
@@ -120,15 +132,18 @@ impl NodeCounters {
 
 /// A sample of the resource usage of the servers, the load generator and the machine.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UsageSample {
-    pub(crate) servers: Usage,
-    pub(crate) client: Usage,
-    pub(crate) machine: Machine,
+pub struct UsageSample {
+    /// Usage of all servers together.
+    pub servers: Usage,
+    /// Usage of this process.
+    pub client: Usage,
+    /// CPU usage of the whole machine.
+    pub machine: Machine,
 }
 
 impl UsageSample {
     /// Samples the servers with these process ids.
-    pub(crate) fn take(pids: &[u32]) -> anyhow::Result<UsageSample> {
+    pub fn take(pids: &[u32]) -> anyhow::Result<UsageSample> {
         Ok(UsageSample {
             servers: process::usage(pids)?,
             client: process::usage(&[std::process::id()])?,
@@ -137,7 +152,7 @@ impl UsageSample {
     }
 
     /// Returns the share of the machine's CPU time that other processes used since `earlier`.
-    pub(crate) fn others_share(&self, earlier: &UsageSample) -> f64 {
+    pub fn others_share(&self, earlier: &UsageSample) -> f64 {
         let ours = self.servers.since(&earlier.servers).cpu_us + self.client.since(&earlier.client).cpu_us;
         let busy = self.machine.busy_us - earlier.machine.busy_us;
         ratio(busy - ours, self.machine.total_us - earlier.machine.total_us).max(0.0)
@@ -145,22 +160,22 @@ impl UsageSample {
 }
 
 /// Returns the sum of one metric over all nodes.
-pub(crate) fn sum(nodes: &[Vec<Metric>], name: &str) -> f64 {
+pub fn sum(nodes: &[Vec<Metric>], name: &str) -> f64 {
     nodes.iter().flatten().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
 }
 
 /// Returns the highest value of one metric on any node, or `None` if no node has the metric.
-pub(crate) fn highest(nodes: &[Vec<Metric>], name: &str) -> Option<f64> {
+pub fn highest(nodes: &[Vec<Metric>], name: &str) -> Option<f64> {
     nodes.iter().flatten().filter(|metric| metric.name == name).map(|metric| metric.value).reduce(f64::max)
 }
 
 /// Formats a value that may not have been measured.
-pub(crate) fn or_dash(value: Option<f64>, decimals: usize) -> String {
+pub fn or_dash(value: Option<f64>, decimals: usize) -> String {
     value.map_or_else(|| "-".to_owned(), |value| format!("{value:.decimals$}"))
 }
 
 /// Returns `part / whole`, or 0 if `whole` is not positive.
-pub(crate) fn ratio(part: f64, whole: f64) -> f64 {
+pub fn ratio(part: f64, whole: f64) -> f64 {
     if whole > 0.0 { part / whole } else { 0.0 }
 }
 

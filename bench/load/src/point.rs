@@ -9,56 +9,56 @@ use std::fmt;
 
 /// One benchmark configuration.
 #[derive(Clone, Debug, PartialEq, Serialize, Args)]
-pub(crate) struct Point {
+pub struct Point {
     /// The servers to benchmark.
     #[arg(skip)]
-    pub(crate) target: Target,
+    pub target: Target,
     /// Request mix.
     #[arg(long, value_enum, ignore_case = true, default_value_t = Mix::W)]
-    pub(crate) mix: Mix,
+    pub mix: Mix,
     /// Size of a value, such as 100, 1KiB or 10KiB. Values are random, incompressible bytes.
     #[arg(long = "value", value_name = "SIZE", value_parser = size, default_value = "1KiB")]
-    pub(crate) value_bytes: usize,
+    pub value_bytes: usize,
     /// How requests are sent.
     #[arg(long, value_enum, default_value_t = Transport::Unary)]
-    pub(crate) client: Transport,
+    pub client: Transport,
     /// Closed loop: requests in flight, over all connections.
     #[arg(long, default_value_t = 64)]
-    pub(crate) in_flight: u32,
+    pub in_flight: u32,
     /// Use an open loop with this many requests per second, each timed from its scheduled start.
     #[arg(long, value_name = "PER_SECOND")]
-    pub(crate) rate: Option<u32>,
+    pub rate: Option<u32>,
     /// Connections to each node.
     #[arg(long, default_value_t = 1)]
-    pub(crate) connections: u32,
+    pub connections: u32,
     /// How keys are chosen.
     #[arg(long, value_enum, default_value_t = Keys::Zipf)]
-    pub(crate) keys: Keys,
+    pub keys: Keys,
     /// Number of keys; all are written before the measurement.
     #[arg(long, default_value_t = 5_000)]
-    pub(crate) records: u32,
+    pub records: u32,
     /// Read quorum (R).
     #[arg(long, default_value_t = 2)]
-    pub(crate) read: u32,
+    pub read: u32,
     /// Write quorum (W).
     #[arg(long, default_value_t = 2)]
-    pub(crate) write: u32,
+    pub write: u32,
     /// The level of all requests, in place of `read` and `write`.
     #[arg(skip)]
     #[serde(skip)]
-    pub(crate) level: Option<Level>,
+    pub level: Option<Level>,
     /// Conflict policy of the keyspace.
     #[arg(long, value_enum, default_value_t = Policy::Siblings)]
-    pub(crate) policy: Policy,
+    pub policy: Policy,
     /// Use TLS for clients and nodes, with certificates from `merganser cert`.
     #[arg(skip)]
-    pub(crate) tls: bool,
+    pub tls: bool,
 }
 
 /// The servers to benchmark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Target {
+pub enum Target {
     /// Three nodes, N=3.
     #[default]
     Cluster,
@@ -68,7 +68,7 @@ pub(crate) enum Target {
 
 /// The request mix, named after the YCSB workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
-pub(crate) enum Mix {
+pub enum Mix {
     /// Puts.
     W,
     /// Half gets, half puts.
@@ -84,7 +84,7 @@ pub(crate) enum Mix {
 /// How requests are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Transport {
+pub enum Transport {
     /// One call per request.
     Unary,
     /// One stream for each connection.
@@ -94,7 +94,7 @@ pub(crate) enum Transport {
 /// How keys are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Keys {
+pub enum Keys {
     /// All keys are equally likely.
     Uniform,
     /// Zipfian distribution with exponent 0.99: a few keys get most requests.
@@ -104,7 +104,7 @@ pub(crate) enum Keys {
 /// Conflict policy of the keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Policy {
+pub enum Policy {
     /// Each put carries the context of the key's previous put. Puts to one key never overlap, so siblings do
     /// not pile up.
     Siblings,
@@ -114,7 +114,7 @@ pub(crate) enum Policy {
 
 impl Policy {
     /// Returns the name of the benchmark keyspace with this policy.
-    pub(crate) fn keyspace(self) -> &'static str {
+    pub fn keyspace(self) -> &'static str {
         match self {
             Policy::Siblings => "bench-siblings",
             Policy::Lww => "bench-lww",
@@ -122,7 +122,7 @@ impl Policy {
     }
 
     /// Returns the policy's name in keyspace settings.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Policy::Siblings => "siblings",
             Policy::Lww => "lww",
@@ -154,7 +154,7 @@ impl Default for Point {
 
 impl Point {
     /// Checks that the configuration is valid.
-    pub(crate) fn check(&self) -> anyhow::Result<()> {
+    pub fn check(&self) -> anyhow::Result<()> {
         if self.value_bytes > merganser_client::VALUE_BYTES_MAX {
             bail!("--value must be at most 1MiB");
         }
@@ -230,7 +230,7 @@ impl fmt::Display for Point {
 }
 
 /// Parses a size such as `100`, `1KiB` or `10KB`. Both `KB` and `KiB` mean 1,024 bytes.
-pub(crate) fn size(text: &str) -> Result<usize, String> {
+pub fn size(text: &str) -> Result<usize, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let unit_bytes = match unit.to_ascii_lowercase().as_str() {
@@ -243,7 +243,8 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
     bytes.filter(|bytes| *bytes > 0).ok_or_else(|| "expected a size such as 100, 1KiB or 1MiB".into())
 }
 
-pub(crate) fn size_text(bytes: usize) -> String {
+/// Formats a size as `100 B` or `10 KiB`.
+pub fn size_text(bytes: usize) -> String {
     if bytes >= 1 << 10 && bytes.is_multiple_of(1 << 10) {
         format!("{} KiB", bytes >> 10)
     } else {

@@ -15,7 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection to one node.
-pub(crate) enum Caller {
+pub enum Caller {
     /// One unary call per request.
     Unary(KvClient<Channel>),
     /// All requests share one stream.
@@ -41,7 +41,7 @@ impl Caller {
     }
 
     /// Opens `connections` connections to each node. Must run on a `LocalSet`.
-    pub(crate) async fn connect_all(
+    pub async fn connect_all(
         addresses: &[impl AsRef<str>],
         tls: Option<&Tls>,
         connections: u32,
@@ -82,7 +82,7 @@ async fn unary(mut kv: KvClient<Channel>, request: Request) -> Result<Outcome, S
 }
 
 /// A bidirectional stream of requests and replies.
-pub(crate) struct Pipeline {
+pub struct Pipeline {
     queue: mpsc::UnboundedSender<v1::PipelineRequest>,
     waiting: Rc<RefCell<PendingRequests>>,
 }

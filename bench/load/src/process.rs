@@ -9,28 +9,28 @@ use std::{collections::BTreeMap, fs};
 
 /// The combined resource usage of a set of processes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Usage {
+pub struct Usage {
     /// User and system CPU time.
-    pub(crate) cpu_us: f64,
+    pub cpu_us: f64,
     /// CPU time by thread name.
-    pub(crate) threads_us: BTreeMap<String, f64>,
+    pub threads_us: BTreeMap<String, f64>,
     /// Bytes that went, or will go, to the disk.
-    pub(crate) written_bytes: f64,
+    pub written_bytes: f64,
 }
 
 /// The CPU usage of the whole machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Machine {
+pub struct Machine {
     /// Non-idle time of all CPUs, including steal time.
-    pub(crate) busy_us: f64,
+    pub busy_us: f64,
     /// Time for which the hypervisor ran other guests instead.
-    pub(crate) steal_us: f64,
+    pub steal_us: f64,
     /// Total time of all CPUs.
-    pub(crate) total_us: f64,
+    pub total_us: f64,
 }
 
 /// Returns the cumulative resource usage of `pids`.
-pub(crate) fn usage(pids: &[u32]) -> Result<Usage> {
+pub fn usage(pids: &[u32]) -> Result<Usage> {
     let mut sum = Usage::default();
     for pid in pids {
         let read = |file: &str| {
@@ -54,7 +54,7 @@ pub(crate) fn usage(pids: &[u32]) -> Result<Usage> {
 }
 
 /// Returns the CPU time of the threads that `pids` now have, as the scheduler counts it, in nanosecond steps.
-pub(crate) fn exact_cpu_us(pids: &[u32]) -> Result<f64> {
+pub fn exact_cpu_us(pids: &[u32]) -> Result<f64> {
     let mut ns = 0;
     for pid in pids {
         for task in fs::read_dir(format!("/proc/{pid}/task")).context("failed to list threads")?.flatten() {
@@ -68,7 +68,7 @@ pub(crate) fn exact_cpu_us(pids: &[u32]) -> Result<f64> {
 }
 
 /// Returns the resident memory of a process, in MB.
-pub(crate) fn resident_mb(pid: u32) -> Result<f64> {
+pub fn resident_mb(pid: u32) -> Result<f64> {
     let path = format!("/proc/{pid}/statm");
     let statm = fs::read_to_string(&path).with_context(|| format!("failed to read {path}"))?;
     let pages: f64 =
@@ -77,13 +77,13 @@ pub(crate) fn resident_mb(pid: u32) -> Result<f64> {
 }
 
 /// Returns the machine's cumulative CPU usage.
-pub(crate) fn machine() -> Result<Machine> {
+pub fn machine() -> Result<Machine> {
     let stat = fs::read_to_string("/proc/stat").context("failed to read /proc/stat")?;
     machine_of(&stat).context("/proc/stat is not as expected")
 }
 
 /// Describes the machine, for example as `2 CPUs (AMD EPYC), 24 GiB of memory, Linux 6.12`.
-pub(crate) fn hardware() -> Result<String> {
+pub fn hardware() -> Result<String> {
     let field = |file: &str, name: &str| -> Result<String> {
         let text = fs::read_to_string(file).with_context(|| format!("failed to read {file}"))?;
         let value = text.lines().find_map(|line| Some(line.strip_prefix(name)?.split_once(':')?.1.trim()));
@@ -99,7 +99,7 @@ pub(crate) fn hardware() -> Result<String> {
 
 impl Usage {
     /// Returns the usage between `earlier` and this sample.
-    pub(crate) fn since(&self, earlier: &Usage) -> Usage {
+    pub fn since(&self, earlier: &Usage) -> Usage {
         let before = |name| earlier.threads_us.get(name).copied().unwrap_or_default();
         Usage {
             cpu_us: self.cpu_us - earlier.cpu_us,

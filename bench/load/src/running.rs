@@ -5,12 +5,12 @@
 
 use crate::{
     caller::Caller,
-    cluster,
+    keyspace::create_keyspace,
     load::Load,
+    measurement::{Times, observe},
     metrics::Metrics,
     point::{Point, Policy, Transport},
-    report,
-    runner::{Times, observe},
+    text::format_point,
     workload::Records,
 };
 use anyhow::{Context, Result, anyhow};
@@ -39,7 +39,7 @@ pub struct Measured(Metrics);
 impl Measured {
     /// Formats the results as text.
     pub fn text(&self) -> String {
-        report::format_point(&self.0)
+        format_point(&self.0)
     }
 
     /// Returns the results as JSON.
@@ -58,7 +58,7 @@ impl Running {
 
     async fn metrics(mut self, client: &Client, tls: Option<&Tls>) -> Result<Metrics> {
         let settings = v1::KeyspaceSettings { ttl_ms: Some(TTL_MS), ..v1::KeyspaceSettings::default() };
-        let copies = cluster::create_keyspace(client, self.point.policy, settings).await?;
+        let copies = create_keyspace(client, self.point.policy, settings).await?;
         let topology = client.topology();
         let addresses: Vec<&str> = topology.members().map(|member| &*member.address).collect();
         // Seed from the OS: a request id from an earlier run would count as a retry and write nothing.

@@ -14,15 +14,16 @@ const POOL_BYTES: usize = 4 << 20;
 const ZIPF_EXPONENT: f64 = 0.99;
 
 /// Returns an incompressible value.
-pub(crate) fn random_value(bytes: usize) -> Bytes {
+pub fn random_value(bytes: usize) -> Bytes {
     let mut value = vec![0; bytes];
     rand::rng().fill_bytes(&mut value);
     value.into()
 }
 
 /// The records of one keyspace that hold values of one size.
-pub(crate) struct Records {
-    pub(crate) policy: Policy,
+pub struct Records {
+    /// The policy of the records' keyspace.
+    pub policy: Policy,
     pub(crate) value_bytes: usize,
     keys: Vec<Bytes>,
     /// For each record, the node that receives its requests.
@@ -36,7 +37,7 @@ pub(crate) struct Records {
 
 impl Records {
     /// Creates `count` records. `node_of` returns the node that receives the requests for a key.
-    pub(crate) fn new(
+    pub fn new(
         policy: Policy,
         value_bytes: usize,
         count: u32,
@@ -60,11 +61,13 @@ impl Records {
         })
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// Returns the number of records.
+    pub fn count(&self) -> usize {
         self.keys.len()
     }
 
-    pub(crate) fn key(&self, record: usize) -> Bytes {
+    /// Returns a record's key.
+    pub fn key(&self, record: usize) -> Bytes {
         self.keys[record].clone()
     }
 
@@ -98,7 +101,7 @@ impl Records {
 }
 
 /// Chooses records and operations at random.
-pub(crate) struct Sampler {
+pub struct Sampler {
     mix: Mix,
     /// For the Zipfian distribution: the cumulative probability and the record of each rank.
     ranks: Option<(Vec<f64>, Vec<usize>)>,
@@ -106,7 +109,8 @@ pub(crate) struct Sampler {
 }
 
 impl Sampler {
-    pub(crate) fn new(mix: Mix, keys: Keys, records: usize, random: &mut SmallRng) -> Sampler {
+    /// Creates a sampler that chooses among `records` records, which must be at least one.
+    pub fn new(mix: Mix, keys: Keys, records: usize, random: &mut SmallRng) -> Sampler {
         assert!(records > 0, "a point has records");
         let ranks = (keys == Keys::Zipf).then(|| {
             let mut sum = 0.0;
@@ -127,7 +131,7 @@ impl Sampler {
     }
 
     /// Returns whether the next request is a put.
-    pub(crate) fn writes(&self, random: &mut SmallRng) -> bool {
+    pub fn writes(&self, random: &mut SmallRng) -> bool {
         match self.mix {
             Mix::W => true,
             Mix::A => random.random(),
@@ -137,7 +141,7 @@ impl Sampler {
     }
 
     /// Returns the record for the next request.
-    pub(crate) fn record(&self, random: &mut SmallRng) -> usize {
+    pub fn record(&self, random: &mut SmallRng) -> usize {
         match &self.ranks {
             None => random.random_range(0..self.records),
             Some((shares, of_rank)) => {
