@@ -136,3 +136,17 @@ fn hosts_share_what_they_precompile() {
     assert_eq!(second.precompile(&plugin, shared), Ok(true));
     assert_eq!(second.load(plugin.wasm).unwrap().hash, plugin.hash);
 }
+
+#[test]
+fn loads_share_only_built_in_modules() {
+    let dir = tempfile::tempdir().unwrap();
+    let host =
+        |compiler| Host::with(Limits::default(), compiler, None).unwrap().sharing(Some(dir.path().into()));
+    let (first, second) = (host(Compiler::ThisProcess), host(no_compiler()));
+    let lww = built_in().iter().find(|plugin| plugin.name == "lww").unwrap();
+    first.load(lww.wasm).unwrap();
+    assert_eq!(second.load(lww.wasm).unwrap().hash, lww.hash);
+    let upload = resolver("(unreachable)");
+    first.load(&upload).unwrap();
+    assert!(matches!(second.load(&upload), Err(Error::Host(_))));
+}

@@ -1,6 +1,6 @@
 //! A cache of native code that several processes share. Whoever can write there can run code in those processes.
 //!
-//! The nodes of one machine can share what they precompile. The tests share all modules, because they start hundreds
+//! The nodes of one machine can share the built-in modules. The tests share all modules, because they start hundreds
 //! of nodes: `.ci/run` names an empty directory in `MERGANSER_TEST_PLUGIN_CACHE`, which only debug builds read.
 
 use std::fs::{File, TryLockError};

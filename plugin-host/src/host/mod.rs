@@ -11,6 +11,7 @@ mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
@@ -60,6 +61,8 @@ pub struct Host {
     staged: Plugins,
     compiler: Compiler,
     cache: Option<Cache>,
+    /// Where loads share the native code of built-in plugins with other processes.
+    shared_dir: Option<PathBuf>,
     /// Prevents compiling the same plugin twice at once, since compiling takes a core and much memory.
     loading: Loading,
     /// The total guest memory of all running calls.
@@ -113,11 +116,19 @@ impl Host {
             staged: RwLock::default(),
             compiler,
             cache,
+            shared_dir: None,
             loading: Loading::default(),
             guest_bytes: Arc::default(),
             engine,
             limits,
         })
+    }
+
+    /// Makes loads share the native code of built-in plugins through `shared_dir`, as [`Host::precompile`] does.
+    /// Whoever can write there can run code in this process.
+    pub fn sharing(mut self, shared_dir: Option<PathBuf>) -> Host {
+        self.shared_dir = shared_dir;
+        self
     }
 
     /// Returns this host's limits.
@@ -213,14 +224,38 @@ impl Host {
                 Err(error) => tracing::warn!(plugin = %hash, %error, "cached_plugin_compiled_anew"),
             }
         }
-        let native = self.native_code(wasm, priority)?;
+        let native = self.shared_native_code(hash, wasm, priority)?;
         // SAFETY: the bytes come from this program's compiler, either in this process or as a complete frame
-        // from our own child over a private pipe. A debug build also trusts the cache that a test run names.
+        // from our own child over a private pipe. The shared directory is trusted too, and in a debug build so is
+        // the cache that a test run names.
         let compiled = unsafe { load::load(linker, &native, wrapped) }?;
         if let Some(cache) = &self.cache {
             cache.put(&self.engine, hash, &native);
         }
         Ok(compiled)
+    }
+
+    /// Takes a built-in module's code from the shared directory, or compiles it and adds it there. It does not wait
+    /// for a process that is precompiling the module, because a busy machine starves that.
+    fn shared_native_code(
+        &self,
+        hash: &PluginHash,
+        wasm: &[u8],
+        priority: Priority,
+    ) -> Result<Vec<u8>, Error> {
+        let built_ins: BTreeSet<PluginHash> = built_in().iter().map(|plugin| plugin.hash).collect();
+        let dir = self.shared_dir.as_deref().filter(|_| built_ins.contains(hash));
+        // A directory that cannot be opened only costs a compilation.
+        let Some(Ok(common)) = dir.map(crate::compile::shared::open) else {
+            return self.native_code(wasm, priority);
+        };
+        if let Some(native) = common.get(&self.engine, hash) {
+            return Ok(native);
+        }
+        let native = self.native_code(wasm, priority)?;
+        common.keep(&self.engine, &built_ins);
+        common.put(&self.engine, hash, &native);
+        Ok(native)
     }
 
     /// Compiles a module, unless another process of the same test run has done so.

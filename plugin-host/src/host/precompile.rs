@@ -9,8 +9,8 @@ use crate::compile::{Priority, shared};
 use crate::error::Error;
 
 impl Host {
-    /// Compiles a module into the disk cache, without loading it. A busy machine starves this call, so it takes no
-    /// lock that a load needs.
+    /// Compiles a module into the disk cache, without loading it. A busy machine starves this call, so it holds no
+    /// lock that a load needs while it compiles.
     ///
     /// Processes that name the same `shared_dir` compile a module once between them, and trust each other's code.
     /// Returns `false` if another of them is compiling it, so that the call must be repeated.
@@ -35,7 +35,7 @@ impl Host {
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
             return Ok(false);
         }
-        // Nothing else removes the code of earlier releases from there.
+        // Whoever adds code there removes that of other releases.
         common.keep(engine, &built_in().iter().map(|plugin| plugin.hash).collect());
         let native = compile()?;
         common.put(engine, hash, &native);

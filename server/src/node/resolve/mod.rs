@@ -455,7 +455,7 @@ pub(crate) fn compile_in_children(dir: &Path, threads: u32) -> Result<(), Error>
     let compiler = Compiler::this_program(COMPILE_COMMAND)?;
     let made = || {
         let cache = Cache::open(&dir.join(NATIVE_DIR))?;
-        Host::with(limits(threads), compiler, Some(cache))
+        Host::with(limits(threads), compiler, Some(cache)).map(|host| host.sharing(precompile::shared_dir()))
     };
     if let Ok(host) = HOST.get_or_init(|| made().map(Arc::new).map_err(|error| error.to_string())) {
         precompile::start(Arc::clone(host))?;

@@ -22,9 +22,14 @@ pub(crate) fn pending() -> usize {
     PENDING.load(Ordering::Relaxed)
 }
 
+/// Returns the directory that [`SHARED_PLUGIN_CACHE`] names.
+pub(super) fn shared_dir() -> Option<PathBuf> {
+    std::env::var_os(SHARED_PLUGIN_CACHE).filter(|dir| !dir.is_empty()).map(PathBuf::from)
+}
+
 /// Starts a thread that ends once each module has been tried. Only its child processes have a low priority.
 pub(super) fn start(host: Arc<Host>) -> std::io::Result<()> {
-    let shared_dir = std::env::var_os(SHARED_PLUGIN_CACHE).filter(|dir| !dir.is_empty()).map(PathBuf::from);
+    let shared_dir = shared_dir();
     // Tests start thousands of nodes, so a debug build precompiles only on request.
     if cfg!(debug_assertions) && shared_dir.is_none() {
         return Ok(());
