@@ -41,6 +41,7 @@ mod serve;
 mod support;
 mod unused_flags;
 mod user;
+mod user_cache;
 mod watch_flag;
 mod watch_keys;
 mod whole_file;

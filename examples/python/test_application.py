@@ -13,8 +13,8 @@ import merganser
 
 
 @pytest.fixture
-def db(tmp_path: Path) -> Iterator[merganser.Client]:
-    command = ["merganser", "dev", "--json", "--nodes=1", "--base-port=0", f"--dir={tmp_path}"]
+def db() -> Iterator[merganser.Client]:
+    command = ["merganser", "dev", "--temporary", "--json"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as dev:
         assert dev.stdout
         ready = json.loads(dev.stdout.readline())
@@ -32,13 +32,22 @@ def test_concurrent_writers(db: merganser.Client) -> None:
     assert db.keyspace("shop-carts").document("ada").get() == {"tea": 3, "milk": 1}
 
 
-def test_uncertain_write(db: merganser.Client, tmp_path: Path) -> None:
+@pytest.fixture
+def temporary_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Makes a later `db` fixture create the node's directory here, where the test can find it."""
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    return tmp_path
+
+
+def test_uncertain_write(temporary_root: Path, db: merganser.Client) -> None:
+    [directory] = temporary_root.glob("merganser-*")
+
     def write_to_paused_node() -> None:
-        subprocess.run(["merganser", "dev", f"--dir={tmp_path}", "pause", "a"], check=True)
+        subprocess.run(["merganser", "dev", f"--dir={directory}", "pause", "a"], check=True)
         try:
             db.keyspace("shop-sales", timeout=3).counter("tea").add(1)
         finally:
-            subprocess.run(["merganser", "dev", f"--dir={tmp_path}", "resume", "a"], check=True)
+            subprocess.run(["merganser", "dev", f"--dir={directory}", "resume", "a"], check=True)
         pytest.fail("a paused node answered")
 
     count_sale(db, "tea")

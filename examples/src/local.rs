@@ -103,10 +103,19 @@ impl LocalCluster {
         directory: &Path,
         options: &[&str],
     ) -> anyhow::Result<LocalCluster> {
-        let mut supervisor = Command::new(executable)
-            .args(["dev", "--json", "--base-port", "0", "--dir"])
-            .arg(directory)
-            .args(options)
+        let mut dev = Command::new(executable);
+        dev.args(["dev", "--json", "--base-port", "0", "--dir"]).arg(directory).args(options);
+        LocalCluster::spawn(&mut dev).await
+    }
+
+    /// Starts one node, whose data is removed when it stops.
+    pub async fn start_temporary(executable: &Path) -> anyhow::Result<LocalCluster> {
+        LocalCluster::spawn(Command::new(executable).args(["dev", "--temporary", "--json"])).await
+    }
+
+    async fn spawn(dev: &mut Command) -> anyhow::Result<LocalCluster> {
+        let executable = PathBuf::from(dev.as_std().get_program());
+        let mut supervisor = dev
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -125,6 +134,7 @@ impl LocalCluster {
         let ready = cluster.event(&["ready"]).await?;
         cluster.certificates =
             ready["tls"].as_str().context("the `ready` event does not name the client certificates")?.into();
+        let directory = Path::new(ready["dir"].as_str().context("the `ready` event names no directory")?);
         let nodes = ready["nodes"].as_array().context("the `ready` event does not list the nodes")?;
         cluster.nodes = nodes
             .iter()

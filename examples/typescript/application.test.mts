@@ -3,29 +3,20 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test, type TestContext } from "node:test";
 import { type Client, connect } from "merganser";
 import { addItem, confirm, countSale, createKeyspaces, unite, watchCart } from "./application.mjs";
 
 async function startNode(t: TestContext): Promise<{ db: Client; dir: string }> {
-  const dir = await mkdtemp(join(tmpdir(), "merganser-"));
-  const dev = spawn("merganser", ["dev", "--json", "--nodes=1", "--base-port=0", `--dir=${dir}`]);
-  const exited = once(dev, "exit");
-  t.after(async () => {
-    dev.stdin.end();
-    await exited;
-    await rm(dir, { recursive: true });
-  });
+  const dev = spawn("merganser", ["dev", "--temporary", "--json"]);
+  t.after(() => dev.stdin.end());
   const [line] = await once(createInterface(dev.stdout), "line");
   const ready = JSON.parse(line);
   const db = await connect(ready.nodes[0].client, { tls: ready.tls, timeoutMs: 60_000 });
   t.after(() => db.close());
   await createKeyspaces(db);
-  return { db, dir };
+  return { db, dir: ready.dir };
 }
 
 test("concurrent writers", async (t) => {

@@ -8,7 +8,7 @@ use merganser_client::{Client, Error};
 use merganser_examples::application::{add_item, confirm, count_sale, create_keyspaces, unite, watch_cart};
 use merganser_examples::local::LocalCluster;
 use serde_json::json;
-use std::{env, path::Path, time::Duration};
+use std::{env, time::Duration};
 use tokio::process::Command;
 
 const GUIDE: &str = "docs/how-to/write-an-application.md";
@@ -49,8 +49,8 @@ async fn other_languages_pass() {
     }
 }
 
-async fn start_node(dir: &Path) -> anyhow::Result<(LocalCluster, Client)> {
-    let node = LocalCluster::start_in(executable(), dir, 1).await?; // or Path::new("merganser")
+async fn start_node() -> anyhow::Result<(LocalCluster, Client)> {
+    let node = LocalCluster::start_temporary(executable()).await?; // or Path::new("merganser")
     let db = node.client()?.timeout(Duration::from_secs(60)).connect(node.addresses()).await?;
     create_keyspaces(&db).await?;
     Ok((node, db))
@@ -58,8 +58,7 @@ async fn start_node(dir: &Path) -> anyhow::Result<(LocalCluster, Client)> {
 
 #[tokio::test]
 async fn concurrent_writers() -> anyhow::Result<()> {
-    let dir = tempfile::tempdir()?;
-    let (node, db) = start_node(dir.path()).await?;
+    let (node, db) = start_node().await?;
     let mut writers = Vec::new();
     for item in ["tea", "tea", "tea", "milk"] {
         let write = add_item(&db, "ada", item);
@@ -75,8 +74,7 @@ async fn uncertain_write() -> anyhow::Result<()> {
     if merganser_long_tests::skipped() {
         return Ok(());
     }
-    let dir = tempfile::tempdir()?;
-    let (mut node, db) = start_node(dir.path()).await?;
+    let (mut node, db) = start_node().await?;
     count_sale(&db, "tea").await?;
     node.console("pause a").await?;
     let result = db.keyspace("shop-sales").with_timeout(Duration::from_secs(3)).apply("tea", "+1").await;
@@ -92,8 +90,7 @@ async fn watch() -> anyhow::Result<()> {
     if merganser_long_tests::skipped() {
         return Ok(());
     }
-    let dir = tempfile::tempdir()?;
-    let (node, db) = start_node(dir.path()).await?;
+    let (node, db) = start_node().await?;
     add_item(&db, "ada", "tea").await?;
     let (sender, mut shown) = tokio::sync::mpsc::unbounded_channel();
     let check = async {
@@ -106,6 +103,22 @@ async fn watch() -> anyhow::Result<()> {
         checked = tokio::time::timeout(Duration::from_secs(90), check) => checked?,
     }
     node.stop().await
+}
+
+#[tokio::test]
+async fn a_temporary_node_is_removed() -> anyhow::Result<()> {
+    let node = LocalCluster::start_temporary(executable()).await?;
+    assert_eq!(node.nodes().len(), 1);
+    let dir = node.certificates().parent().unwrap().to_owned();
+    assert!(dir.join("dev.toml").exists());
+    // This closes the standard input, as the end of a test's process does.
+    drop(node);
+    crate::eventually("the directory is removed", async || {
+        anyhow::ensure!(!dir.exists());
+        Ok(())
+    })
+    .await;
+    Ok(())
 }
 
 #[test]

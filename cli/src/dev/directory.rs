@@ -54,6 +54,8 @@ pub(super) struct Directory {
     has_tls: bool,
     /// Unlocked when dropped.
     _lock: File,
+    /// Removes a temporary directory when dropped.
+    temporary: Option<tempfile::TempDir>,
 }
 
 impl Directory {
@@ -85,7 +87,41 @@ impl Directory {
         if let Some(delay) = shape.wan_delay {
             plan.wan_delay_ms = Some(u16::try_from(delay.as_millis())?).filter(|ms| *ms > 0);
         }
-        Ok(Directory { path, plan, moved: Vec::new(), ports: Vec::new(), resumed, has_tls, _lock: lock })
+        Ok(Directory {
+            path,
+            plan,
+            moved: Vec::new(),
+            ports: Vec::new(),
+            resumed,
+            has_tls,
+            _lock: lock,
+            temporary: None,
+        })
+    }
+
+    /// Creates a directory that is removed when the result is dropped. Its cluster has one node by default.
+    pub(super) fn temporary(mut shape: Shape, has_tls: bool) -> anyhow::Result<Directory> {
+        if shape.nodes.is_none() && shape.datacenters.is_none() {
+            shape.nodes = Some(1);
+        }
+        let temporary =
+            tempfile::TempDir::with_prefix("merganser-").context("failed to create a temporary directory")?;
+        let mut directory = Directory::open(temporary.path(), &shape, has_tls)?;
+        directory.temporary = Some(temporary);
+        Ok(directory)
+    }
+
+    pub(super) fn is_temporary(&self) -> bool {
+        self.temporary.is_some()
+    }
+
+    /// Returns where the nodes share the compiled built-in plugins. Temporary clusters use the user's cache, because
+    /// each would otherwise compile for seconds.
+    pub(super) fn plugin_cache(&self) -> PathBuf {
+        match crate::user_cache::dir("built-in-plugins") {
+            Some(dir) if self.is_temporary() => dir,
+            _ => self.path.join("plugins-native"),
+        }
     }
 
     /// Reserves and saves the nodes' ports, and issues the certificates. No node may be running.

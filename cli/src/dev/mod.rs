@@ -41,7 +41,7 @@ use supervisor::Supervisor;
 pub(crate) struct DevArgs {
     /// A console command for the cluster that is running in --dir, such as `grow 4`, `kill a` or `help`
     /// [default: run the cluster].
-    #[arg(value_name = "COMMAND", conflicts_with_all = ["node_count", "datacenters", "wan_delay", "base_port", "insecure", "demo"])]
+    #[arg(value_name = "COMMAND", conflicts_with_all = ["node_count", "datacenters", "wan_delay", "base_port", "insecure", "demo", "temporary"])]
     words: Vec<String>,
     /// Number of nodes [default: 3, or as many as the directory holds].
     #[arg(long = "nodes", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=commands::NODES_MAX as i64))]
@@ -55,6 +55,11 @@ pub(crate) struct DevArgs {
     /// Directory in which the nodes keep their data.
     #[arg(long, default_value = "merganser-data")]
     dir: PathBuf,
+    /// For tests: run one node on free ports, in a new directory that is removed at the end. --nodes and
+    /// --datacenters give more nodes. With --json, the first line has the addresses, and closing standard input
+    /// stops the nodes.
+    #[arg(long, conflicts_with_all = ["dir", "base_port", "demo"])]
+    temporary: bool,
     /// The first port to use; 0 picks free ports [default: 7401, or the ports saved in the directory].
     #[arg(long)]
     base_port: Option<u16>,
@@ -99,14 +104,17 @@ async fn supervise(args: DevArgs, out: Output) -> anyhow::Result<()> {
     let executable = std::env::current_exe().context("failed to find this executable")?;
     let shape =
         Shape { nodes: args.node_count, datacenters: args.datacenters.clone(), wan_delay: args.wan_delay };
-    let mut directory = Directory::open(&args.dir, &shape, !args.insecure)?;
+    let (mut directory, base_port) = match args.temporary {
+        true => (Directory::temporary(shape, !args.insecure)?, Some(0)),
+        false => (Directory::open(&args.dir, &shape, !args.insecure)?, args.base_port),
+    };
     // The nodes of a killed supervisor still listen, so the cluster would move away from its own ports.
     for NodeSpec { name, .. } in directory.specs() {
         if Process::new(directory.node_dir(name)).stop_orphan(&directory.config_file(name)).await? {
             report.event(&Event::OrphanEnded { node: name });
         }
     }
-    directory.prepare(args.base_port)?;
+    directory.prepare(base_port)?;
     let mut supervisor = Supervisor::new(directory, executable, report).await?;
     let outcome = tokio::select! {
         outcome = run_cluster(&mut supervisor, &args) => outcome,

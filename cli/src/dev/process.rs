@@ -62,14 +62,18 @@ impl Process {
     }
 
     /// Starts the node, which must not be running.
-    pub(super) fn start(&mut self, executable: &Path, config: &Path) -> anyhow::Result<()> {
+    pub(super) fn start(
+        &mut self,
+        executable: &Path,
+        config: &Path,
+        plugin_cache: &Path,
+    ) -> anyhow::Result<()> {
         assert!(self.child.is_none(), "the node must not be running already");
         let log = self.open_log()?;
         let mut command = Command::new(executable);
         // The variable would make a debug build precompile, which each cluster of the tests would repeat.
         if !cfg!(debug_assertions) && std::env::var_os(merganser_server::SHARED_PLUGIN_CACHE).is_none() {
-            command
-                .env(merganser_server::SHARED_PLUGIN_CACHE, self.node_dir.with_file_name("plugins-native"));
+            command.env(merganser_server::SHARED_PLUGIN_CACHE, plugin_cache);
         }
         let child = command
             .arg("serve")

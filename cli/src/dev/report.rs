@@ -37,7 +37,7 @@ pub(super) enum Event<'a> {
     /// A line of the demo, or of the progress of a membership change.
     Story { line: &'a str },
     /// All nodes have stopped.
-    Stopped { dir: &'a Path, killed: Vec<&'a str> },
+    Stopped { dir: &'a Path, killed: Vec<&'a str>, temporary: bool },
 }
 
 /// A node's addresses and process, as the `Ready` event lists them.
@@ -246,12 +246,17 @@ impl Report {
                 text
             }
             Event::Story { line } => (*line).to_owned(),
-            Event::Stopped { dir, killed } => {
+            Event::Stopped { dir, killed, temporary } => {
                 let killed = match killed.as_slice() {
                     [] => String::new(),
                     some => format!(" {} did not stop in time and had to be killed.", some.join(", ")),
                 };
-                format!("All nodes have stopped.{killed} Their data stays in {}.", dir.display())
+                match temporary {
+                    true => format!("All nodes have stopped.{killed} Their data is removed."),
+                    false => {
+                        format!("All nodes have stopped.{killed} Their data stays in {}.", dir.display())
+                    }
+                }
             }
         }
     }

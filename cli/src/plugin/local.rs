@@ -45,10 +45,7 @@ pub(super) fn host() -> Result<Host> {
 
 /// Opens the user's cache of native code, without which each command would compile a large plugin for seconds.
 fn cache() -> Option<Cache> {
-    let directory =
-        |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
-    let caches = directory("XDG_CACHE_HOME").or_else(|| Some(directory("HOME")?.join(".cache")))?;
-    Cache::open_for_user(&caches.join("merganser/plugins")).ok()
+    Cache::open_for_user(&crate::user_cache::dir("plugins")?).ok()
 }
 
 /// Loads the module or the project at `path`, or else the built-in plugin of that name.

@@ -21,8 +21,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func startNode(t *testing.T, dir string) *merganser.Client {
-	dev := exec.Command("merganser", "dev", "--json", "--nodes=1", "--base-port=0", "--dir="+dir)
+func startNode(t *testing.T) (*merganser.Client, string) {
+	dev := exec.Command("merganser", "dev", "--temporary", "--json")
 	stdin, err := dev.StdinPipe()
 	must(t, err) // calls t.Fatal for an error
 	stdout, err := dev.StdoutPipe()
@@ -30,8 +30,8 @@ func startNode(t *testing.T, dir string) *merganser.Client {
 	must(t, dev.Start())
 	t.Cleanup(func() { must(t, errors.Join(stdin.Close(), dev.Wait())) })
 	var ready struct {
-		TLS   string
-		Nodes []struct{ Client string }
+		Dir, TLS string
+		Nodes    []struct{ Client string }
 	}
 	must(t, json.NewDecoder(stdout).Decode(&ready))
 	db, err := merganser.Connect(t.Context(), ready.Nodes[0].Client,
@@ -39,11 +39,12 @@ func startNode(t *testing.T, dir string) *merganser.Client {
 	must(t, err)
 	t.Cleanup(func() { db.Close() })
 	must(t, createKeyspaces(t.Context(), db))
-	return db
+	return db, ready.Dir
 }
 
 func TestConcurrentWriters(t *testing.T) {
-	ctx, db := t.Context(), startNode(t, t.TempDir())
+	ctx := t.Context()
+	db, _ := startNode(t)
 	var writers sync.WaitGroup
 	for _, item := range []string{"tea", "tea", "tea", "milk"} {
 		writers.Go(func() {
@@ -60,8 +61,7 @@ func TestConcurrentWriters(t *testing.T) {
 }
 
 func TestUncertainWrite(t *testing.T) {
-	dir := t.TempDir()
-	db := startNode(t, dir)
+	db, dir := startNode(t)
 	must(t, countSale(t.Context(), db, "tea"))
 	must(t, exec.Command("merganser", "dev", "--dir="+dir, "pause", "a").Run())
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -78,7 +78,7 @@ func TestUncertainWrite(t *testing.T) {
 }
 
 func TestWatch(t *testing.T) {
-	db := startNode(t, t.TempDir())
+	db, _ := startNode(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	must(t, addItem(ctx, db, "ada", "tea"))

@@ -332,7 +332,8 @@ impl Supervisor {
                 killed.push(spec.name.as_str());
             }
         }
-        self.report.event(&Event::Stopped { dir: self.directory.path(), killed });
+        let temporary = self.directory.is_temporary();
+        self.report.event(&Event::Stopped { dir: self.directory.path(), killed, temporary });
     }
 
     /// Returns the names of all nodes.
@@ -388,7 +389,7 @@ impl Supervisor {
         // A node is never its own peer, and every other pair has a link.
         let dialled = |to: &NodeSpec| links.address(&spec.name, &to.name).unwrap_or_else(|| to.peer());
         let config = self.directory.write_config(spec, dialled)?;
-        process.start(&self.executable, &config)
+        process.start(&self.executable, &config, &self.directory.plugin_cache())
     }
 
     /// Waits until the nodes in `names` respond. If all nodes are running and there is no network partition,
