@@ -9,7 +9,7 @@ use crate::{
     connect,
     failure::{self, Exit, Failure},
     members::NodeSelection,
-    output::{Output, table},
+    output::Output,
 };
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -18,6 +18,9 @@ use merganser_client::{Error, proto::Setting};
 use merganser_server::{Config, LIVE, Origin};
 use serde_json::{Value, json};
 use std::path::PathBuf;
+
+/// The width of the column of values. A longer value, such as the list of members, widens only its own line.
+const VALUE_WIDTH: usize = 24;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArgs {
@@ -74,10 +77,20 @@ pub(crate) fn run(args: ConfigArgs, global: &Global, output: Output) -> Result<E
 
 fn show(mut settings: Vec<Setting>, changed: bool, output: Output) -> Result<Exit> {
     settings.retain(|setting| !(changed && setting.is_default));
-    let rows = || settings.iter().map(|it| vec![it.key.clone(), it.value.clone(), it.origin.clone()]);
     let all = || settings.iter().map(|it| (it.key.clone(), json!({ "value": it.value, "from": it.origin })));
-    output.result(|| table(&["KEY", "VALUE", "FROM"], rows()), || Value::Object(all().collect()))?;
+    output.result(|| settings_text(&settings), || Value::Object(all().collect()))?;
     Ok(Exit::Ok)
+}
+
+fn settings_text(settings: &[Setting]) -> String {
+    let key_width = settings.iter().map(|setting| setting.key.len()).max().unwrap_or(0);
+    let line =
+        |key: &str, value: &str, origin: &str| format!(" {key:key_width$}  {value:VALUE_WIDTH$}  {origin}");
+    let mut lines = vec![line("KEY", "VALUE", "FROM")];
+    for setting in settings {
+        lines.push(line(&setting.key, &setting.value, &setting.origin));
+    }
+    lines.join("\n")
 }
 
 async fn set(key: &str, value: &str, which: &NodeSelection, global: &Global, output: Output) -> Result<Exit> {
@@ -123,4 +136,22 @@ async fn set(key: &str, value: &str, which: &NodeSelection, global: &Global, out
     json["error"] = told.json()["error"].take();
     output.result(String::new, || json)?;
     Ok(told.exit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_value_widens_only_its_line() {
+        let setting = |value: &str| Setting {
+            key: "key".into(),
+            value: value.into(),
+            origin: "file".into(),
+            is_default: false,
+        };
+        let long = "x".repeat(300);
+        let expected = format!("{}\n key  {long}  file", settings_text(&[setting("1")]));
+        assert_eq!(settings_text(&[setting("1"), setting(&long)]), expected);
+    }
 }
