@@ -14,14 +14,17 @@ use merganser_client::{
     Admin,
     proto::{AddPrincipalRequest, Principal, PrincipalReply, RenewTokenRequest, UpdatePrincipalRequest},
 };
-use merganser_core::model::catalog::Grant;
+use merganser_core::model::catalog::{Grant, Right};
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const RIGHTS: &str = "\
-Keyspace rights: read, write, admin (create the keyspace, change its settings), attach (let a plugin resolve its conflicts)
-and feed. Write them as read:carts, read:shop-* (all keyspaces with this prefix) or read:* (all; quote it for your shell).
-Cluster rights: publish (push and remove plugins), approve, operator (manage users; includes metrics), metrics.";
+Keyspace rights: read, write, admin (create the keyspace, change its settings)
+and attach (let a plugin resolve its conflicts). Write them as read:carts,
+read:shop-* (all with this prefix) or read:* (all; quote it for your shell).
+
+Cluster rights: publish (push and remove plugins), operator (manage users;
+includes metrics) and metrics.";
 
 #[derive(Debug, Args)]
 pub(crate) struct UserArgs {
@@ -53,12 +56,15 @@ enum Command {
     /// Grant rights to a user.
     #[command(after_help = RIGHTS)]
     Grant {
+        /// The user's name.
         name: String,
+        /// The rights to grant, such as read:carts.
         #[arg(value_name = "RIGHT", required = true, value_delimiter = ',', value_parser = right)]
         rights: Vec<String>,
     },
     /// Revoke rights from a user.
     Revoke {
+        /// The user's name.
         name: String,
         /// The rights to revoke, written as they were granted.
         #[arg(value_name = "RIGHT", required = true, value_delimiter = ',', value_parser = right)]
@@ -66,6 +72,7 @@ enum Command {
     },
     /// Issue and print a new access token for a user. The previous token stops working.
     Renew {
+        /// The user's name.
         name: String,
         /// The new token expires after this time [default: never].
         #[arg(long, value_name = "TIME", value_parser = duration)]
@@ -75,7 +82,10 @@ enum Command {
         overlap: Option<Duration>,
     },
     /// Remove a user and their access tokens.
-    Remove { name: String },
+    Remove {
+        /// The user's name.
+        name: String,
+    },
     /// Show which user the cluster authenticates you as.
     Whoami,
 }
@@ -90,7 +100,22 @@ fn right(text: &str) -> Result<String, String> {
         .map_err(|error| error.to_string())
 }
 
+/// Returns a warning for a right that can be granted, but that no call asks for.
+fn unused_right_warning(right: &str) -> Option<String> {
+    let reason = match right.parse::<Grant>().ok()?.right {
+        Right::Feed => "a change feed needs the right `read`",
+        Right::Approve => "plugins need no approval",
+        _ => return None,
+    };
+    Some(format!("warning: the right `{right}` has no effect; {reason}"))
+}
+
 pub(crate) async fn run(args: UserArgs, global: &Global, output: Output) -> Result<Exit> {
+    if let Command::Add { rights, .. } | Command::Grant { rights, .. } = &args.command {
+        for warning in rights.iter().filter_map(|right| unused_right_warning(right)) {
+            output.warn(warning);
+        }
+    }
     let admin = global.admin().await?;
     let reply = match args.command {
         Command::Add { name, rights, expires, without_token } => {
@@ -252,6 +277,13 @@ mod tests {
         for (expires_ms, expected) in rows.into_iter().chain(later) {
             assert_eq!(expiry_text(expires_ms, Duration::from_secs(1)), expected, "{expires_ms}");
         }
+    }
+
+    #[test]
+    fn only_unused_rights_cause_a_warning() {
+        let mut rights: Vec<String> = Grant::all().iter().map(ToString::to_string).collect();
+        rights.retain(|right| unused_right_warning(right).is_some());
+        assert_eq!(rights, ["feed:*", "approve"]);
     }
 
     #[test]
