@@ -26,6 +26,7 @@ const SEGMENTS_MAX: u32 = 64;
 
 #[derive(Debug, Args)]
 pub(crate) struct ChangesArgs {
+    /// The name of the keyspace.
     keyspace: String,
     /// Continue from the position in this file, and keep it up to date. If the file is missing or the position is
     /// too old, the command reports a reset and prints all keys.

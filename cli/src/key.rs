@@ -13,6 +13,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 /// The keyspace and the key of a command.
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {
+    /// The name of the keyspace.
     pub(crate) keyspace: String,
     /// The key, used byte for byte, or hexadecimal digits with --key-hex.
     key: OsString,

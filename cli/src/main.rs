@@ -46,7 +46,7 @@ mod watch_flag;
 mod watch_keys;
 mod whole_file;
 
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::FromArgMatches as _;
 use command_line::{Cli, Command};
 use failure::Exit;
 use output::Output;
@@ -119,7 +119,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Export(args) => connect::block_on(import_export::export(args, global, output)),
         Command::Backup(args) => connect::block_on(backup::run(args, global, output)),
         Command::Bench(args) => connect::block_on(bench::run(args, global, output)),
-        Command::Completions(args) => reference::completions(Cli::command(), &args, output),
-        Command::Manual(args) => reference::manual(Cli::command(), &args, output),
+        Command::Completions(args) => reference::completions(command_line::definition(), &args, output),
+        Command::Manual(args) => reference::manual(command_line::definition(), &args, output),
     }
 }

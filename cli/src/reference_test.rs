@@ -1,7 +1,7 @@
 //! Generates the manual's command reference from the argument definitions. `MERGANSER_BLESS=1` rewrites the page.
 
-use crate::command_line::Cli;
-use clap::{Arg, Command, CommandFactory, Id};
+use crate::command_line::definition;
+use clap::{Arg, Command, Id};
 use std::fmt::Write as _;
 
 const INTRODUCTION: &str = "# Command line\n\n\
@@ -65,7 +65,7 @@ fn describe(command: &mut Command, name: &str, inherited: &[Id], page: &mut Stri
 
 #[test]
 fn the_command_reference_matches_the_arguments() {
-    let mut command = Cli::command();
+    let mut command = definition();
     command.build();
     let mut page = INTRODUCTION.to_owned();
     describe(&mut command, "merganser", &["help".into(), "version".into()], &mut page);

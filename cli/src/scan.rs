@@ -30,6 +30,7 @@ const SHOWN_MAX: usize = 120;
 /// A range of keys in a keyspace.
 #[derive(Debug, Args)]
 pub(crate) struct Range {
+    /// The name of the keyspace.
     keyspace: String,
     /// Only keys with this partition key, ordered by sort key [default: all keys, in an unspecified order].
     partition: Option<OsString>,

@@ -21,6 +21,7 @@ mod documents;
 mod export;
 mod first_use;
 mod full_disks;
+mod help;
 mod hostile;
 mod import_directory;
 mod import_records;

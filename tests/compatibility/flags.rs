@@ -8,11 +8,18 @@ use crate::release::{Recording, assert_kept, program};
 use std::{collections::BTreeSet, path::Path, process::Command};
 
 const FLAGS: &str = "flags.txt";
+/// A terminal width at which no line of the help wraps.
+const UNWRAPPED: &str = "10000";
 
 /// Adds the lines for a command and its subcommands, parsed from their help. `inherited` holds the parent's
 /// flags, which a subcommand lists again if they are global.
 fn list(program: &Path, command: &str, inherited: &BTreeSet<String>, lines: &mut BTreeSet<String>) {
-    let help = Command::new(program).args(command.split_whitespace()).arg("-h").output().unwrap();
+    let help = Command::new(program)
+        .args(command.split_whitespace())
+        .arg("-h")
+        .env("COLUMNS", UNWRAPPED)
+        .output()
+        .unwrap();
     assert!(help.status.success(), "{command} -h");
     let help = String::from_utf8(help.stdout).unwrap();
     let (mut section, mut subcommands, mut own) = ("", Vec::new(), BTreeSet::new());
@@ -23,7 +30,7 @@ fn list(program: &Path, command: &str, inherited: &BTreeSet<String>, lines: &mut
             continue;
         }
         let head = line.trim_start().split("  ").next().unwrap();
-        if section == "Commands:" && !line.starts_with("   ") && head != "help" {
+        if section.to_lowercase().ends_with("commands:") && !line.starts_with("   ") && head != "help" {
             subcommands.push(format!("{command} {head}").trim().to_owned());
         } else if head.starts_with('-') && section.ends_with(':') {
             let equals = if head.contains('<') { "=" } else { "" };
@@ -83,6 +90,9 @@ fn released_commands_and_flags_are_accepted() {
         assert_eq!(is_accepted(line), is_known, "{line}");
     }
     let listed = listed(program());
+    for line in ["$MERGANSER_NODE", "put --blind", "keyspace create --delete=plugin-decides", "manual"] {
+        assert!(listed.contains(line), "{line} was not found in the help");
+    }
     assert_kept(|release| {
         let is_lost = |line: &&str| !listed.contains(*line) && !is_accepted(line);
         release.read(FLAGS).lines().filter(is_lost).map(String::from).collect()

@@ -52,14 +52,15 @@ fn every_command_has_a_man_page_and_is_completed() {
     succeeds(merganser(dir.path()).args(["manual", "man"]));
     let page = |name: &str| std::fs::read_to_string(dir.path().join("man").join(name)).unwrap();
     assert!(page("merganser.1").contains("Exit codes"));
-    let help = succeeds(merganser(dir.path()).arg("--help"));
-    let commands =
-        help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    // At this width, each command has one line.
+    let help = succeeds(merganser(dir.path()).arg("--help").env("COLUMNS", "10000"));
+    let groups = help.split(" commands:\n").skip(1);
+    let commands = groups.flat_map(|group| group.lines().take_while(|line| !line.is_empty()));
     let commands: Vec<&str> = commands.filter_map(|line| line.split_whitespace().next()).collect();
     assert!(commands.contains(&"put"), "{help}");
     for shell in ["bash", "zsh", "fish"] {
         let script = succeeds(merganser(dir.path()).args(["completions", shell]));
-        for command in commands.iter().filter(|command| **command != "help") {
+        for command in &commands {
             assert!(script.contains(command), "{shell} does not complete {command}");
             assert!(page(&format!("merganser-{command}.1")).contains(".SH SYNOPSIS"), "{command}");
         }

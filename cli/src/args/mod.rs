@@ -19,6 +19,7 @@ use std::{path::PathBuf, time::Duration};
 
 /// Options that every command accepts.
 #[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
     /// Address of a node, as HOST or HOST:PORT; separate several with commas.
     #[arg(
@@ -66,7 +67,7 @@ pub(crate) struct Global {
 pub(crate) struct Read {
     /// How many replicas must answer: ONE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM or a
     /// number [default: the keyspace's].
-    #[arg(long = "read", value_name = "R")]
+    #[arg(long = "read", value_name = "R", help_heading = "Consistency")]
     pub(crate) quorum: Option<Level>,
     #[command(flatten)]
     pub(crate) stand_ins: Fallbacks,
@@ -77,7 +78,7 @@ pub(crate) struct Read {
 pub(crate) struct Write {
     /// How many replicas must acknowledge: ONE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM or a
     /// number [default: the keyspace's].
-    #[arg(long = "write", value_name = "W")]
+    #[arg(long = "write", value_name = "W", help_heading = "Consistency")]
     pub(crate) quorum: Option<Level>,
     #[command(flatten)]
     pub(crate) stand_ins: Fallbacks,
@@ -88,10 +89,10 @@ pub(crate) struct Write {
 #[group(multiple = false)]
 pub(crate) struct Fallbacks {
     /// Use a strict quorum: count only primaries.
-    #[arg(long)]
+    #[arg(long, help_heading = "Consistency")]
     strict: bool,
     /// Use a sloppy quorum: the next nodes on the ring may replace unreachable primaries.
-    #[arg(long)]
+    #[arg(long, help_heading = "Consistency")]
     sloppy: bool,
 }
 

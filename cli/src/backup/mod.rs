@@ -71,7 +71,7 @@ struct VerifyArgs {
     #[arg(long, conflicts_with = "id")]
     all: bool,
     /// Verify only one of up to 256 parts, counted from 0: four processes use 0/4 to 3/4.
-    #[arg(long, value_name = "INDEX/COUNT", value_parser = parts::parse, requires = "id", conflicts_with = "all")]
+    #[arg(long, value_name = "INDEX/COUNT", value_parser = parts::parse, requires = "id", conflicts_with = "all", help_heading = "Work in parts")]
     part: Option<Part>,
 }
 

@@ -18,10 +18,10 @@ pub(super) const NODES_DOWN_HINT: &str = "start the nodes that are down, and run
 #[derive(Debug, Args)]
 pub(super) struct JobArgs {
     /// Do only one of up to 256 parts, counted from 0: four processes use 0/4 to 3/4.
-    #[arg(long, value_name = "INDEX/COUNT", value_parser = parse, requires = "job")]
+    #[arg(long, value_name = "INDEX/COUNT", value_parser = parse, requires = "job", help_heading = "Work in parts")]
     part: Option<Part>,
     /// The name that the parts share. Choose a new one each time, except to repeat a part.
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), requires = "part")]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), requires = "part", help_heading = "Work in parts")]
     job: Option<String>,
 }
 

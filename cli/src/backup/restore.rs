@@ -55,7 +55,7 @@ pub(super) struct RestoreArgs {
     #[command(flatten)]
     parts: JobArgs,
     /// Run the second round of a restore in parts, once all parts are imported. The last part opens the keyspaces.
-    #[arg(long, requires = "part")]
+    #[arg(long, requires = "part", help_heading = "Work in parts")]
     compare: bool,
     #[command(flatten)]
     rate: Rate,

@@ -27,10 +27,10 @@ pub(super) struct LocationArgs {
     location: Location,
     /// Without an access key, get S3 credentials from the role of the pod or machine. This may contact the
     /// instance metadata service.
-    #[arg(long)]
+    #[arg(long, help_heading = "S3")]
     instance_credentials: bool,
     /// How long to retry a request if S3 stops responding; at most 10m.
-    #[arg(long, value_name = "TIME", default_value = "3m", value_parser = retry_for)]
+    #[arg(long, value_name = "TIME", default_value = "3m", value_parser = retry_for, help_heading = "S3")]
     retry_for: Duration,
 }
 

@@ -38,13 +38,16 @@ const LINE_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
   {"op":"get","key":"orders","sort":"2026-11-30"}
   {"op":"del","key":"ada","context":"0201…"}
   {"op":"apply","key":"cart","value":{"add":"milk"}}
-Use key_hex, sort_hex and value_hex for bytes that are not text. A value that is not a string is sent as the JSON
-that you wrote. A put without a context is blind. With a context, "base" or "base_hex" may hold the value that
-was read, for a three-way merge.
+Use key_hex, sort_hex and value_hex for bytes that are not text. A value that
+is not a string is sent as the JSON that you wrote. A put without a context is
+blind. With a context, "base" or "base_hex" may hold the value that was read,
+for a three-way merge.
 
-Lines for the same key take effect in order, except that consecutive applies are sent together. A line that fails does not
-stop the others: its outcome has "error" and "line", and the exit code is 1."#)]
+Lines for the same key take effect in order, except that consecutive applies
+are sent together. A line that fails does not stop the others: its outcome has
+"error" and "line", and the exit code is 1."#)]
 pub(crate) struct BatchArgs {
+    /// The name of the keyspace.
     keyspace: String,
     /// The input file; `-` is standard input.
     #[arg(long, value_name = "FILE", default_value = "-")]

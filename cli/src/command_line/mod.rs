@@ -3,6 +3,7 @@
 //! The doc comments on clap types are the `--help` text. Each command defines its arguments in its own
 //! module, and `args` has those that commands share.
 
+mod help;
 mod parse;
 
 use crate::args::Global;
@@ -21,9 +22,14 @@ pub(crate) struct Cli {
 }
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 success · 1 error · 2 invalid arguments · 3 not found · 4 unresolved siblings
-· 5 write outcome unknown (read the key, or repeat with the --request-id of the error)
-· 6 write condition not met";
+Exit codes:
+  0  Success
+  1  Error
+  2  Invalid arguments
+  3  Not found
+  4  Unresolved siblings
+  5  The write may have happened; repeat it only with the error's --request-id
+  6  The write's condition was not met";
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -96,11 +102,16 @@ pub(crate) enum Command {
     Manual(crate::reference::ManualArgs),
 }
 
+/// Returns the definition of the command line, with its complete help.
+pub(crate) fn definition() -> clap::Command {
+    help::with_examples(help::with_groups(Cli::command()), "")
+}
+
 /// Parses a command line, whose first word is the name of the program.
 pub(crate) fn matches(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> Result<ArgMatches, clap::Error> {
-    parse::matches(Cli::command(), words)
+    parse::matches(definition(), words)
 }
 
 #[cfg(test)]

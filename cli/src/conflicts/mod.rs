@@ -36,6 +36,7 @@ pub(crate) struct ConflictsArgs {
 enum Action {
     /// List the keys that have concurrent versions, without reading their values.
     List {
+        /// The name of the keyspace.
         keyspace: String,
         /// The maximum number of keys [default: all].
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
@@ -50,6 +51,7 @@ enum Action {
     },
     /// List the logged resolutions of a keyspace or a key, newest first.
     Log {
+        /// The name of the keyspace.
         keyspace: String,
         /// Only the entries of this key.
         key: Option<OsString>,
@@ -82,6 +84,7 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct EntryArgs {
+    /// The name of the keyspace.
     keyspace: String,
     /// The id of the entry, as `conflicts log` prints it.
     entry: String,

@@ -30,9 +30,13 @@ pub(crate) struct InspectArgs {
 #[derive(Debug, Subcommand)]
 enum What {
     /// List the files of a node's data directory.
-    Files { dir: PathBuf },
+    Files {
+        /// The node's data directory.
+        dir: PathBuf,
+    },
     /// Show the group commits in a write-ahead log.
     Wal {
+        /// The file to inspect.
         file: PathBuf,
         /// Also list each write.
         #[arg(long)]
@@ -40,6 +44,7 @@ enum What {
     },
     /// Show a summary of a sorted table (SSTable).
     Sstable {
+        /// The file to inspect.
         file: PathBuf,
         /// Also list each key.
         #[arg(long)]
@@ -47,13 +52,17 @@ enum What {
     },
     /// Verify a value file in a data directory, and show how much of it is live.
     Values {
+        /// The file to inspect.
         file: PathBuf,
         /// Also list each live value.
         #[arg(long)]
         entries: bool,
     },
     /// Show a manifest file, or the current manifest of a data directory.
-    Manifest { path: PathBuf },
+    Manifest {
+        /// A manifest file or a data directory.
+        path: PathBuf,
+    },
     /// Show every stored record of a key, with its dots.
     Key {
         /// The node's data directory.

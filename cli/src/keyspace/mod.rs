@@ -34,6 +34,7 @@ pub(crate) struct KeyspaceArgs {
 enum Action {
     /// Create a keyspace, and wait up to --timeout for the reachable nodes to compile its plugin.
     Create {
+        /// The name of the keyspace.
         name: String,
         /// If the keyspace already exists, leave its settings as they are and succeed, with a warning if a given one differs.
         #[arg(long)]
@@ -47,6 +48,7 @@ enum Action {
     /// Change the settings of a keyspace; settings that are not given stay as they are.
     #[command(visible_alias = "update")]
     Set {
+        /// The name of the keyspace.
         name: String,
         #[command(flatten)]
         settings: Settings,
@@ -60,21 +62,23 @@ enum Action {
         if_revision: String,
         /// Switch to another lattice plugin without checking that it reads the stored states and gives the
         /// same answers.
-        #[arg(long)]
+        #[arg(long, help_heading = "Plugin")]
         force_lattice_change: bool,
         /// Stop retaining the plugins that the keyspace used before, so that they can be removed.
-        #[arg(long)]
+        #[arg(long, help_heading = "Plugin")]
         forget_former_plugins: bool,
     },
     /// Return to the previous policy, with its plugin and configuration. Stored resolutions stay; see `conflicts undo`.
     Rollback {
+        /// The name of the keyspace.
         name: String,
         /// Return to a lattice plugin without checking that it reads the stored states.
-        #[arg(long)]
+        #[arg(long, help_heading = "Plugin")]
         force_lattice_change: bool,
     },
     /// Show the settings of a keyspace, and which nodes are ready to serve it.
     Show {
+        /// The name of the keyspace.
         name: String,
         #[command(flatten)]
         watch: Watch,
@@ -92,6 +96,7 @@ enum Action {
     },
     /// Drop a keyspace: reads and writes stop now, and its keys are deleted later.
     Drop {
+        /// The name of the keyspace.
         name: String,
         /// The keyspace's name again, to confirm.
         #[arg(long, value_name = "NAME")]
@@ -105,9 +110,13 @@ enum Action {
         force: bool,
     },
     /// Restore a dropped keyspace with its data.
-    Restore { name: String },
+    Restore {
+        /// The name of the keyspace.
+        name: String,
+    },
     /// Delete all keys of a keyspace, immediately and permanently.
     Truncate {
+        /// The name of the keyspace.
         name: String,
         /// The keyspace's name again, to confirm.
         #[arg(long, value_name = "NAME")]
@@ -122,77 +131,77 @@ enum Action {
 struct Settings {
     /// Number of replicas of each key in each datacenter; change it later with `cluster preview --copies`. A
     /// smaller cluster keeps one replica on each node until it grows [default: 3].
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Replication")]
     n: Option<u32>,
     /// Number of replicas in each of up to three datacenters, such as eu=3,us=3; change it later with `cluster
     /// preview --copies` [default: N in every datacenter].
-    #[arg(long, value_name = "DATACENTER=N,...", value_parser = crate::args::per_datacenter, conflicts_with = "n")]
+    #[arg(long, value_name = "DATACENTER=N,...", value_parser = crate::args::per_datacenter, conflicts_with = "n", help_heading = "Replication")]
     copies: Option<PerDatacenter>,
     /// Replicas that must answer a read [default: a majority].
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Replication")]
     r: Option<u32>,
     /// Replicas that must acknowledge a write [default: a majority].
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Replication")]
     w: Option<u32>,
-    /// The conflict policy: siblings, lww, atomic, or a plugin such as json-merge or yjs, also written
-    /// resolver:PLUGIN or lattice:PLUGIN [default: siblings].
-    #[arg(long)]
+    /// The conflict policy: siblings, lww, atomic, or a plugin such as json-merge (documents), pn-counter
+    /// (counters), or-set (sets) or yjs, also written resolver:PLUGIN or lattice:PLUGIN [default: siblings].
+    #[arg(long, help_heading = "Conflicts")]
     policy: Option<String>,
     /// When a three-way plugin merges concurrent puts. `write` also starts a conflict log of 7 days [default: write
     /// for a new keyspace with a three-way plugin and no write-back option].
-    #[arg(long, value_enum, value_name = "WHEN")]
+    #[arg(long, value_enum, value_name = "WHEN", help_heading = "Conflicts")]
     merge: Option<MergeAt>,
     /// How many earlier values each version keeps, so that a three-way plugin gets the common ancestor [default: 16
     /// for a three-way plugin, otherwise 0].
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", help_heading = "Conflicts")]
     ancestors: Option<u32>,
     /// Attach the policy's plugin even though it failed its law check. Needs the operator right.
-    #[arg(long, requires = "policy")]
+    #[arg(long, requires = "policy", help_heading = "Plugin")]
     allow_unlawful_plugin: bool,
     /// A configuration file that is passed to the plugin with each call; at most 64 KiB.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = "Plugin")]
     plugin_config: Option<PathBuf>,
     /// Fuel and memory for each plugin call, as a multiple of the standard amount [default: what the plugin
     /// declares].
-    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=merganser_plugin_host::BUDGET_MAX.into()))]
+    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=merganser_plugin_host::BUDGET_MAX.into()), help_heading = "Plugin")]
     plugin_budget: Option<u32>,
     /// What wins if a key is deleted and updated concurrently.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = "Conflicts")]
     delete: Option<Winner>,
     /// When a write counts as stored [default: sync].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = "Storage and limits")]
     durability: Option<Stored>,
     /// Reject puts that replace no sibling once a key has this many [default: 64].
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Conflicts")]
     siblings_max: Option<u32>,
     /// How long after the last write to a key its resolved value is written back.
-    #[arg(long, value_name = "TIME", value_parser = crate::args::write_back_delay)]
+    #[arg(long, value_name = "TIME", value_parser = crate::args::write_back_delay, help_heading = "Conflicts")]
     write_back_delay: Option<std::time::Duration>,
     /// Never write resolved values back; resolve only on reads.
-    #[arg(long, conflicts_with = "write_back_delay")]
+    #[arg(long, conflicts_with = "write_back_delay", help_heading = "Conflicts")]
     write_back_never: bool,
     /// Whether fallback replicas may replace unreachable primaries [default: sloppy].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = "Replication")]
     quorums: Option<Counted>,
     /// Time to live: values read as deleted after this time, unless a put sets its own [default: never].
-    #[arg(long, value_name = "TIME", value_parser = crate::args::ttl)]
+    #[arg(long, value_name = "TIME", value_parser = crate::args::ttl, help_heading = "Storage and limits")]
     ttl: Option<std::time::Duration>,
     /// Maximum requests per second for one key on one node; more are rejected [default: no limit].
-    #[arg(long, value_name = "RATE", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "RATE", value_parser = clap::value_parser!(u32).range(1..), help_heading = "Storage and limits")]
     key_rate_max: Option<u32>,
     /// What to do with a put whose value the plugin did not validate in time [default: keep].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = "Plugin")]
     on_unvalidated: Option<Unvalidated>,
     /// Log each resolution with its inputs for this time, such as 7d, so that it can be undone. The log also keeps
     /// values that were deleted since; `off` deletes it [default: 7d with --merge write, otherwise off].
-    #[arg(long, value_name = "TIME", value_parser = crate::args::conflict_log)]
+    #[arg(long, value_name = "TIME", value_parser = crate::args::conflict_log, help_heading = "Conflicts")]
     conflict_log: Option<std::time::Duration>,
     /// Keep a change feed for `merganser changes` and the clients. A consumer that falls further behind than this
     /// time, such as 24h, must list all keys again; `off` ends the feed [default: off].
-    #[arg(long, value_name = "TIME", value_parser = crate::args::change_feed)]
+    #[arg(long, value_name = "TIME", value_parser = crate::args::change_feed, help_heading = "Storage and limits")]
     change_feed: Option<std::time::Duration>,
     /// How the storage engine merges the keyspace's files [default: size-tiered].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = "Storage and limits")]
     compaction: Option<Strategy>,
 }
 

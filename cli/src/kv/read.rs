@@ -28,12 +28,12 @@ pub(crate) struct GetArgs {
     pick: Option<usize>,
     /// Return a state that includes every write covered by the context in this file, whatever the read
     /// quorum.
-    #[arg(long, value_name = "FILE", conflicts_with = "siblings")]
+    #[arg(long, value_name = "FILE", conflicts_with = "siblings", help_heading = "Context and conditions")]
     at_least: Option<PathBuf>,
     /// Save the causal context to this file, for the next put or del of this key. With --pick of a
     /// quarantined operand, the context covers only that operand. If the keyspace keeps ancestors, the file also
     /// holds the value, as the base of the next put.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = "Context and conditions")]
     context_file: Option<PathBuf>,
     #[command(flatten)]
     read: Read,
@@ -47,7 +47,7 @@ pub(crate) struct QueryArgs {
     #[arg(default_value = "")]
     path: String,
     /// Query a state that includes every write covered by the context in this file.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = "Context and conditions")]
     context_file: Option<PathBuf>,
     #[command(flatten)]
     read: Read,

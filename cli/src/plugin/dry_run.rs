@@ -20,6 +20,7 @@ use std::{
 
 #[derive(Debug, Args)]
 pub(crate) struct DryRunArgs {
+    /// The name of the keyspace.
     keyspace: String,
     /// The name or hash of a plugin of the cluster; or a .wasm file or a project directory such as ./cart, which
     /// is not stored.

@@ -88,7 +88,10 @@ enum Action {
     },
     /// Re-enable a keyspace's plugin after it was disabled for failing, and retry the resolutions that had
     /// stopped.
-    Rearm { keyspace: String },
+    Rearm {
+        /// The name of the keyspace.
+        keyspace: String,
+    },
     /// Remove a plugin that no keyspace uses or has recently used.
     Remove {
         /// A name, which removes only that name; or a hash or hash prefix, which removes the module with all

@@ -9,23 +9,23 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 #[derive(Debug, Default, Args)]
 pub(crate) struct DocumentArgs {
     /// CSV and NDJSON: add each key to its document, as a field with this name.
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), help_heading = "CSV and NDJSON")]
     pub(super) key_field: Option<String>,
     /// CSV and NDJSON: add each sort key to its document, as a field with this name.
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), help_heading = "CSV and NDJSON")]
     pub(super) sort_key_field: Option<String>,
     /// CSV and NDJSON: for a replicated type, export the answer to this query instead of the encoded state. Without
     /// QUERY, export the whole value, such as a counter's total.
-    #[arg(long, num_args = 0..=1, default_missing_value = "")]
+    #[arg(long, num_args = 0..=1, default_missing_value = "", help_heading = "CSV and NDJSON")]
     pub(super) query: Option<String>,
     /// CSV: change no cell [default: put an apostrophe before a cell that a spreadsheet could run as a formula].
-    #[arg(long)]
+    #[arg(long, help_heading = "CSV and NDJSON")]
     pub(super) exact: bool,
     /// CSV: leave out the byte order mark, by which spreadsheets recognize UTF-8.
-    #[arg(long)]
+    #[arg(long, help_heading = "CSV and NDJSON")]
     pub(super) no_bom: bool,
     /// CSV: the character between cells: a comma, a semicolon or `tab` [default: a comma, or a tab for FILE.tsv].
-    #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
+    #[arg(long, value_name = "CHARACTER", value_parser = delimiter, help_heading = "CSV and NDJSON")]
     pub(super) delimiter: Option<char>,
 }
 

@@ -51,13 +51,13 @@ pub(crate) struct RecordArgs {
     #[arg(long, value_name = "FIELD")]
     pub(super) array: Option<String>,
     /// CSV: store these columns as JSON numbers, digit for digit [default: every cell is a string].
-    #[arg(long, value_name = "COLUMNS", value_delimiter = ',', value_parser = crate::args::list_item)]
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',', value_parser = crate::args::list_item, help_heading = "CSV")]
     pub(super) numbers: Vec<String>,
     /// CSV: the character between cells, or `tab` [default: the comma, semicolon, tab or | of the header].
-    #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
+    #[arg(long, value_name = "CHARACTER", value_parser = delimiter, help_heading = "CSV")]
     pub(super) delimiter: Option<u8>,
     /// CSV: double quotes are ordinary characters, and do not enclose cells.
-    #[arg(long)]
+    #[arg(long, help_heading = "CSV")]
     pub(super) no_quoting: bool,
     #[command(flatten)]
     pub(super) table: super::table_args::TableArgs,

@@ -6,27 +6,27 @@ use std::ops::RangeInclusive;
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TableArgs {
     /// CSV: accept text after a closing quote, so that `"Big" Ben` is read as `Big Ben`.
-    #[arg(long, conflicts_with = "no_quoting")]
+    #[arg(long, conflicts_with = "no_quoting", help_heading = "CSV")]
     pub(super) loose_quotes: bool,
     /// CSV: the line of the header, counted from 1, or of each header in joined tables, such as 1,40 [default: the
     /// first row with the key's column].
-    #[arg(long, value_name = "LINES", value_delimiter = ',', value_parser = line)]
+    #[arg(long, value_name = "LINES", value_delimiter = ',', value_parser = line, help_heading = "CSV")]
     pub(super) header_line: Vec<u64>,
     /// CSV: every row is data, and the columns are named `column 1`, `column 2` and so on.
-    #[arg(long, conflicts_with = "header_line")]
+    #[arg(long, conflicts_with = "header_line", help_heading = "CSV")]
     pub(super) no_header: bool,
     /// CSV: skip the rows that begin in these lines, such as 2,10-12,500- (the last means to the end).
-    #[arg(long, value_name = "LINES", value_delimiter = ',', value_parser = lines)]
+    #[arg(long, value_name = "LINES", value_delimiter = ',', value_parser = lines, help_heading = "CSV")]
     pub(super) skip_lines: Vec<RangeInclusive<u64>>,
     /// CSV: the rows that begin in these lines are data, even if they resemble a header, such as 7 or 2-.
-    #[arg(long, value_name = "LINES", value_delimiter = ',', value_parser = lines)]
+    #[arg(long, value_name = "LINES", value_delimiter = ',', value_parser = lines, help_heading = "CSV")]
     pub(super) data_lines: Vec<RangeInclusive<u64>>,
     /// CSV: accept rows with fewer or more cells than the header. Missing cells are null, and further ones are named
     /// by their position, such as `column 7`.
-    #[arg(long)]
+    #[arg(long, help_heading = "CSV")]
     pub(super) uneven_rows: bool,
     /// CSV: use the number of each row's line as its key, for a table without a unique column.
-    #[arg(long, conflicts_with = "key")]
+    #[arg(long, conflicts_with = "key", help_heading = "CSV")]
     pub(super) key_by_line: bool,
 }
 
