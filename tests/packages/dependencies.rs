@@ -1,5 +1,5 @@
-//! Checks the rules of docs/internals/dependencies.md. This is a subset of `cargo deny check`, which takes
-//! minutes to build.
+//! Checks the rules of docs/internals/dependencies.md. This is a subset of `cargo deny check`, and needs
+//! neither that tool nor the network.
 
 use crate::file;
 use serde_json::Value;

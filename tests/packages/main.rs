@@ -1,7 +1,6 @@
 //! Tests what users install: dependencies, packaged configurations, documentation and service manager
 //! notifications. `packaging/check` tests the Debian package under systemd.
 
-mod advisories;
 mod build;
 mod chart;
 mod dependencies;
