@@ -233,8 +233,9 @@ async fn take_turns(
         system.wait_until_idle().await?;
     }
     let mut samples = Vec::new();
-    for round in 1..=options.rounds {
-        for &workload in workloads {
+    // The first sample after a workload of puts can be slow. In this order that affects one round, and not the median.
+    for &workload in workloads {
+        for round in 1..=options.rounds {
             for system in systems.iter_mut().filter(|system| system.runs(workload)) {
                 eprintln!("round {round} of {}: {workload}, {}", options.rounds, system.name);
                 system.measure(workload, options.times.warm_up).await?;
@@ -242,9 +243,13 @@ async fn take_turns(
                 // No sample pays for the background work of an earlier one.
                 system.wait_until_idle().await?;
             }
+            // Otherwise one system would always follow the disk writes of the same other one.
+            systems.reverse();
         }
-        // Otherwise one system would always follow the disk writes of the previous workload.
-        systems.reverse();
+        // The table lists the systems in the order of each workload's first round.
+        if !options.rounds.is_multiple_of(2) {
+            systems.reverse();
+        }
     }
     Ok(samples)
 }
