@@ -1,9 +1,10 @@
 //! Tests that a node under a memory cap refuses requests beyond its limits, and keeps serving.
 
 use crate::executable;
-use bytes::Bytes;
+use bytes::{Buf, BufMut};
 use merganser_client::Client;
 use merganser_examples::ensure_keyspace;
+use prost::encoding::{self, DecodeContext, WireType};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
 use std::process::Stdio;
@@ -15,19 +16,42 @@ const MIB: usize = 1 << 20;
 /// How much the node may allocate after it has started. Decoding the smallest batch below would take 690 MiB.
 const HEADROOM_BYTES: usize = 256 * MIB;
 
-/// A request whose first field is repeated. An empty entry takes two bytes, but hundreds once it is decoded.
-#[derive(prost::Message)]
-struct Entries {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    entries: Vec<Bytes>,
+/// A request that is encoded already. Encoding millions of entries during the call would stall its connection.
+struct Encoded(Vec<u8>);
+
+impl prost::Message for Encoded {
+    fn encode_raw(&self, buffer: &mut impl BufMut) {
+        buffer.put_slice(&self.0);
+    }
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buffer: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), prost::DecodeError> {
+        encoding::skip_field(wire_type, tag, buffer, context)
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn clear(&mut self) {
+        self.0.clear();
+    }
 }
 
-fn empty_entries(mebibytes: usize) -> Entries {
-    Entries { entries: vec![Bytes::new(); mebibytes * MIB / 2] }
+/// Repeats a request's first field. An empty entry takes two bytes, but hundreds once it is decoded.
+fn empty_entries(mebibytes: usize) -> Encoded {
+    Encoded(one_entry(0).0.repeat(mebibytes * MIB / 2))
 }
 
-fn one_entry(mebibytes: usize) -> Entries {
-    Entries { entries: vec![vec![0; mebibytes * MIB].into()] }
+fn one_entry(mebibytes: usize) -> Encoded {
+    let mut encoded = Vec::new();
+    encoding::bytes::encode(1, &vec![0_u8; mebibytes * MIB], &mut encoded);
+    Encoded(encoded)
 }
 
 /// Limits the memory that a process can allocate in addition to what it has.
@@ -69,7 +93,7 @@ async fn oversized_requests_are_refused() {
     ] {
         grpc.ready().await.unwrap();
         let path = format!("/merganser.v1.Kv/{method}").parse().unwrap();
-        let codec = tonic_prost::ProstCodec::<Entries, ()>::default();
+        let codec = tonic_prost::ProstCodec::<Encoded, ()>::default();
         let status = grpc.unary(tonic::Request::new(request), path, codec).await.unwrap_err();
         let problem = status.metadata().get("merganser-problem").map(|name| name.to_str().unwrap());
         assert_eq!(problem, Some(expected), "{method}: {status}");
