@@ -102,10 +102,8 @@ pub(crate) fn stored(cluster: &Cluster) -> BTreeSet<bytes::Bytes> {
 }
 
 #[test]
-fn an_idle_node_among_a_hundred_sends_what_the_table_says_and_meets_each_partner_in_a_minute() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: simulates a hundred nodes"]
+fn exhaustive_an_idle_node_among_a_hundred_sends_what_the_table_says_and_meets_each_partner_in_a_minute() {
     let few = watch(&mut cluster(NODES / 4), 10).bytes_per_s;
     let Traffic { bytes_per_s: many, compared, .. } = watch(&mut cluster(NODES), 60);
     assert!(many["digests"] <= 27_000 && many["exchanges"] <= 150, "{many:?}");
@@ -114,10 +112,8 @@ fn an_idle_node_among_a_hundred_sends_what_the_table_says_and_meets_each_partner
 }
 
 #[test]
-fn a_hundred_nodes_of_which_one_is_down_collect_all_that_is_beyond_its_scopes() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: simulates a hundred nodes"]
+fn exhaustive_a_hundred_nodes_of_which_one_is_down_collect_all_that_is_beyond_its_scopes() {
     let (mut cluster, down) = (cluster(NODES), NODES - 1);
     cluster.run_for(3_000);
     leave_tombstones(&mut cluster, 2_000);

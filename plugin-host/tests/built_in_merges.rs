@@ -53,6 +53,7 @@ fn the_deepest_valid_json_fits_the_guest_stack() {
 }
 
 #[test]
+#[ignore = "long: calls plugins with large values"]
 fn json_documents_of_a_mebibyte_fit_the_standard_budget() {
     let list = |items: &mut dyn Iterator<Item = String>| items.collect::<Vec<_>>().join(",");
     let members = |step: u32, last: &str| {
@@ -75,7 +76,7 @@ fn texts_at_the_limits_fit_the_budget() {
     assert_eq!(merge("text-merge", "", texts), kept(numbered(&[0, 7, 12_000, 19_999])));
 
     // Unrelated texts of few distinct short lines are the most work for a diff.
-    let lines = if merganser_long_tests::skipped() { 2_000 } else { 20_000 };
+    let lines = merganser_long_tests::scaled(2_000, 20_000);
     let random = [1, 2, 3].map(|seed| {
         let mut choices = Choices::new(&[seed]);
         (0..lines).flat_map(|_| [char::from(b'0' + choices.below(75) as u8), '\n']).collect()
@@ -137,7 +138,7 @@ fn long_arrays_merge_or_say_why_not() {
 
 #[test]
 fn moving_every_card_fits_the_budget() {
-    let cards = if merganser_long_tests::skipped() { 3_000 } else { 75_000 };
+    let cards = merganser_long_tests::scaled(3_000, 75_000);
     let board = |shift: u32| {
         let columns = [0, 1, 2].map(|column| {
             let ids = (0..cards).filter(|id: &u32| (id + shift) % 3 == column);

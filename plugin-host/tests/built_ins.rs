@@ -108,6 +108,7 @@ fn released_modules_stay_built_in() {
 }
 
 #[test]
+#[ignore = "long: compiles the built-in plugins"]
 fn each_says_who_it_is_and_fulfils_its_world() {
     for plugin in built_in() {
         let loaded = HOST.load(plugin.wasm).expect(plugin.name);
@@ -161,6 +162,7 @@ fn a_reset_takes_off_what_it_saw_and_its_retry_takes_off_nothing() {
 }
 
 #[test]
+#[ignore = "long: compiles the built-in plugins"]
 fn what_is_no_state_is_rejected_and_never_traps() {
     let poisons: [&[u8]; 4] =
         [b"\xff", b"MOS3\xff\xff\xff\xff\xff\xff\xff\xff\xff\x7f", b"\x85\x6f\x4a\x83garbage", b"MPN9"];

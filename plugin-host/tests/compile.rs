@@ -21,7 +21,8 @@ fn no_compiler() -> Compiler {
 }
 
 #[test]
-fn what_ships_compiles_within_the_childs_limits() {
+#[ignore = "exhaustive: compiles every built-in module"]
+fn exhaustive_what_ships_compiles_within_the_childs_limits() {
     let _alone = COSTLY_CHILDREN.lock();
     let host = Host::with(Limits::default(), child(), None).unwrap();
     for plugin in built_in() {

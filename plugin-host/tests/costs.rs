@@ -79,6 +79,7 @@ fn costs(name: &str, actors: u64, clients: Clients) -> ([u64; 4], usize) {
 
 /// The limits are the costs of an implementation that remembered only 32 operations.
 #[test]
+#[ignore = "long: calls plugins with large values"]
 fn a_call_of_a_replicated_type_costs_little() {
     let mut too_much = Vec::new();
     println!("thousand units of fuel       apply merge validate query   bytes");

@@ -43,6 +43,7 @@ fn value(answer: Result<Answer, Failure>) -> Bytes {
 }
 
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn ordinary_documents_are_put_applied_read_and_joined() {
     let zeros = format!("[{}]", vec!["0"; 100_000].join(","));
     let maps = format!("{}{{\"end\":1}}{}", "{\"a\":".repeat(64), "}".repeat(64));
@@ -64,6 +65,7 @@ fn ordinary_documents_are_put_applied_read_and_joined() {
 }
 
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn concurrent_edits_are_merged_and_remain_editable() {
     let base = file("typed-40000");
     let [left, right] = ["left", "right"].map(|side| file(&format!("typed-40000-{side}")));
@@ -80,6 +82,7 @@ fn concurrent_edits_are_merged_and_remain_editable() {
 
 /// Accepting any of these documents would leave a key that is too expensive to read.
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn what_nobody_could_read_is_refused_by_puts_and_operations_for_little_fuel() {
     let good = file("maps-64");
     for name in ["text-5000000", "string-50000000", "string-50000000-change", "maps-1000"] {
@@ -101,6 +104,7 @@ fn what_nobody_could_read_is_refused_by_puts_and_operations_for_little_fuel() {
 const LARGEST: &str = "text-2550000";
 
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn the_largest_document_is_edited_and_synced_for_little_fuel() {
     let cheaply = |call| {
         let (answer, stats) = invoke(call);
@@ -130,16 +134,15 @@ fn the_largest_document_is_edited_and_synced_for_little_fuel() {
 }
 
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn the_largest_document_is_put_and_read() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let state = merge(&[&file(LARGEST), &file("text-2550000-end")]);
     assert_eq!(put(state.clone()), Ok(Answer::Valid));
     assert!(query(&state, "text") == "a".repeat(2_550_000) + "end");
 }
 
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn two_large_documents_are_joined_if_they_fit() {
     let too_large = |call| match invoke(call).0 {
         Ok(Answer::Rejected { kind: RejectionKind::TooLarge, message }) => message,
@@ -160,15 +163,13 @@ fn two_large_documents_are_joined_if_they_fit() {
     let message = too_large(Call::Query { key: key(), state, path: "?fits".into() });
     assert!(message.contains("the limit is 2700000"), "{message}");
 
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let joined = merge(&[&smaller, &file("text-1060000")]);
     let status: serde_json::Value = serde_json::from_str(&query(&joined, "?status")).unwrap();
     assert_eq!((status["heads"].as_array().unwrap().len(), &status["fold"]), (2, &false.into()));
 }
 
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn a_document_beyond_half_of_its_limit_is_warned_of() {
     let edit = || file("text-2550000-end");
     for (name, warnings) in [("maps-64", 0), (LARGEST, 1)] {
@@ -178,6 +179,7 @@ fn a_document_beyond_half_of_its_limit_is_warned_of() {
 }
 
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn a_brief_call_gives_up_without_a_failure() {
     let validate = |name| {
         let call = Call::Validate {
@@ -194,10 +196,8 @@ fn a_brief_call_gives_up_without_a_failure() {
 
 /// Releases 0.1.1 and 0.1.2 have the same module.
 #[test]
+#[ignore = "long: compiles the Automerge plugin"]
 fn states_of_released_modules_give_equal_answers() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let first = built_in_of_7e2c27e().into_iter().find(|plugin| plugin.name == "automerge").unwrap();
     for released in [HOST.load(first.wasm).unwrap().hash, plugin("automerge-0.1.2")] {
         let (key, call) = (KeyInfo::default, |call| value(HOST.call(&released, call).0));

@@ -280,6 +280,7 @@ fn what_is_no_plugin_is_refused_with_the_reason() {
 }
 
 #[test]
+#[ignore = "long: tries many uploads"]
 fn damaged_uploads_never_bring_the_host_down() {
     let good = resolver("(unreachable)");
     // The corruption also hits the embedded metadata, whose decoding can overflow the stack.

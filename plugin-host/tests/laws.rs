@@ -27,6 +27,7 @@ fn refused(report: &Report, law: Law) -> &merganser_plugin_host::laws::Counterex
 }
 
 #[test]
+#[ignore = "long: compiles the built-in plugins"]
 fn the_built_in_plugins_obey() {
     // The modules of release 0.1.3 passed this check, and cannot change.
     for built_in in built_in().iter().filter(|it| !it.name.ends_with("-0.1.3")) {
@@ -53,6 +54,7 @@ fn the_built_in_plugins_obey() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn the_templates_obey() {
     for wasm in [TEMPLATE_CART, include_bytes!("../../plugins/artifacts/three-way-cart.wasm")] {
         let hash = HOST.load(wasm).unwrap().hash;
@@ -73,6 +75,7 @@ fn an_upload_is_checked_with_its_declared_edits() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn the_same_seed_gives_the_same_report() {
     let corpus = Corpus::default();
     let mut reports = [1, 1, 2].map(|seed| check(&HOST, &plugin("or-set"), &corpus, Options::new(seed, 20)));

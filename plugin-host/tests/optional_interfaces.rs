@@ -21,6 +21,7 @@ fn first_write_of(actor: u64) -> Vec<Span> {
 }
 
 #[test]
+#[ignore = "long: compiles the built-in plugins"]
 fn copies_of_built_ins_are_their_equals() {
     for module in built_in().iter().filter(|it| it.name == it.plain_name()) {
         let (original, copy) = (HOST.get(&plugin(module.name)).unwrap(), copy_of(module.name));
@@ -32,6 +33,7 @@ fn copies_of_built_ins_are_their_equals() {
 }
 
 #[test]
+#[ignore = "long: compiles several modules"]
 fn unseen_writes_reach_copies_and_released_modules() {
     for (name, add, left) in
         [("or-set", r#"{"add":"tea"}"#, r#"["jam"]"#), ("lww-map", r#"{"set":{"tea":1}}"#, r#"{"jam":1}"#)]
@@ -48,6 +50,7 @@ fn unseen_writes_reach_copies_and_released_modules() {
 }
 
 #[test]
+#[ignore = "long: compiles several modules"]
 fn retries_and_missing_writes_reach_copies() {
     for (name, write, empty) in
         [("or-set", r#"{"add":"tea"}"#, "[]"), ("lww-map", r#"{"set":{"tea":1}}"#, "{}")]

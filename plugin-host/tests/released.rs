@@ -91,6 +91,7 @@ fn released_resolvers_give_the_same_verdicts() {
 }
 
 #[test]
+#[ignore = "long: compiles several modules"]
 fn released_three_way_plugins_use_the_base() {
     each_release(THREE_WAY_CART, |release, cart| {
         assert_eq!(cart.world, World::ThreeWay);
@@ -108,6 +109,7 @@ fn released_three_way_plugins_use_the_base() {
 }
 
 #[test]
+#[ignore = "long: compiles several modules"]
 fn released_replicated_types_count_and_recognize_retries() {
     each_release("pn-counter", |release, counter| {
         assert_eq!(counter.world, World::ReplicatedType);

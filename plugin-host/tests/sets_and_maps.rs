@@ -133,6 +133,7 @@ fn assert_same_answers(name: &str, old: &PluginHash, old_state: &Bytes, new_stat
 }
 
 #[test]
+#[ignore = "long: compiles several modules"]
 fn released_states_are_read_and_continued() {
     for name in ["pn-counter", "or-set", "lww-map"] {
         for (release, seed) in [("0.1.2", 0), ("0.1.3", 1), ("0.1.3", 2)] {
@@ -146,6 +147,7 @@ fn released_states_are_read_and_continued() {
 }
 
 #[test]
+#[ignore = "long: compiles several modules"]
 fn states_of_the_first_release_are_read() {
     for name in ["pn-counter", "or-set", "lww-map"] {
         let (released, mut values) = (first_release(name), Vec::new());
@@ -222,6 +224,7 @@ impl Grower {
 
 /// Fuel is the same on every machine. `--nocapture` prints the measurements.
 #[test]
+#[ignore = "long: calls plugins with large values"]
 fn large_states_cost_a_tenth() {
     for name in ["or-set", "lww-map"] {
         let mut grower = Grower::new(name, 1);
@@ -243,6 +246,7 @@ fn large_states_cost_a_tenth() {
 }
 
 #[test]
+#[ignore = "long: calls plugins with large values"]
 fn two_full_sets_merge() {
     let set = plugin("or-set");
     let sides = [1, 2].map(|seed| {

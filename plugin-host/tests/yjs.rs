@@ -53,10 +53,8 @@ fn nested_value(side: usize) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "long: calls the plugin with full documents"]
 fn full_documents_are_merged_edited_and_read() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let host = Host::new(Limits { cpu_time: Duration::from_secs(300), ..Limits::default() }).unwrap();
     let yjs = built_in().iter().find(|plugin| plugin.name == "yjs").unwrap();
     let hash = host.load(yjs.wasm).unwrap().hash;

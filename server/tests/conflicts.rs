@@ -171,6 +171,7 @@ async fn an_expired_input_comes_back_only_with_a_new_time_to_live() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn pages_name_each_conflict_once_and_a_dry_run_is_not_counted() {
     const KEYS: usize = 150;
     let (_cluster, client) = logging("resolver:lww").await;

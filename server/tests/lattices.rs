@@ -73,6 +73,7 @@ async fn compatible_module_needs_no_force() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn incompatible_module_is_refused() {
     let (_cluster, client) = start("lattice:pn-counter").await;
     let (keys, admin) = (client.keyspace("k"), client.admin());
@@ -105,6 +106,7 @@ async fn incompatible_module_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn rollback_checks_newer_states() {
     let (_cluster, client) = start("lattice:pn-counter").await;
     attach(&client, "or-set", true).await.unwrap();
@@ -120,6 +122,7 @@ async fn rollback_checks_newer_states() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn removal_takes_imported_elements_after_another_write() {
     for (policy, add, left) in
         [("or-set", r#"{"add":"tea"}"#, r#"["jam"]"#), ("lww-map", r#"{"set":{"tea":1}}"#, r#"{"jam":1}"#)]
@@ -144,6 +147,7 @@ async fn removal_takes_imported_elements_after_another_write() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn a_reset_takes_own_increments_or_fails() {
     let mut cluster = Cluster::start(2);
     cluster.formed().await;
@@ -165,10 +169,8 @@ async fn a_reset_takes_own_increments_or_fails() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn a_pushed_module_checks_sizes() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let (_cluster, client) = start_copy("automerge").await;
     let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/automerge/tests/data");
     let [large, more] = ["text-2550000", "nulls-300000-bb"]

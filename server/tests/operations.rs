@@ -29,6 +29,7 @@ async fn last<T>(reply: Result<tonic::Response<Streaming<T>>, tonic::Status>) ->
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a real cluster to recover"]
 async fn clients_of_a_drained_node_go_elsewhere_and_come_back_after_its_restart() {
     let mut cluster = Cluster::start(3);
     cluster.formed().await;
@@ -113,6 +114,7 @@ async fn a_disk_is_flushed_merged_and_found_sound_or_damaged() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a real cluster to recover"]
 async fn a_flipped_byte_in_a_value_file_is_never_served_and_is_repaired_from_the_other_replicas() {
     for policy in ["siblings", "lww"] {
         let mut cluster = Cluster::start(3);

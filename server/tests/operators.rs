@@ -136,10 +136,8 @@ async fn keyspaces_are_created_once_changed_in_part_and_refused_with_the_field()
 /// The document's 246 bytes hold 40,000 typed letters. Once it is acknowledged, it must be readable with the
 /// plugin's own budget.
 #[tokio::test]
+#[ignore = "long: compiles the Automerge plugin"]
 async fn an_ordinary_document_is_read_unless_the_keyspace_says_that_it_costs_too_much() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let cluster = single("lattice:automerge").await;
     let mut kv = cluster.kv(0).await;
     let mut keyspaces = KeyspacesClient::new(cluster.channel(0).await);

@@ -96,10 +96,8 @@ async fn a_keyspace_may_refuse_what_was_not_validated() {
 }
 
 #[tokio::test]
+#[ignore = "long: makes a long plugin call"]
 async fn a_long_call_does_not_hold_up_its_keyspace() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let cluster = Cluster::start(1);
     let loops = TRAPS.replace("(then (unreachable))", "(then (loop $again (br $again)))");
     upload(&cluster, "traps", wat::parse_str(loops).unwrap().into()).await.unwrap();

@@ -25,6 +25,7 @@ async fn count(cluster: &Cluster, node: usize, user: &'static str, window_ms: u6
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn a_rate_limit_holds_through_all_nodes() {
     let cluster = Cluster::start(3);
     cluster.formed().await;

@@ -41,6 +41,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a real cluster to recover"]
 async fn a_second_process_of_a_node_that_lives_does_not_serve_and_neither_sets_anything_aside() {
     let cluster = Cluster::start(3);
     cluster.formed().await;

@@ -100,6 +100,7 @@ async fn a_reply_that_fits_only_without_its_envelope_does_not_end_a_pipeline() {
 
 /// tonic packs small messages into large frames. Other libraries send a frame for each, as this test does.
 #[tokio::test]
+#[ignore = "long: fills a pipeline"]
 async fn a_client_that_writes_far_ahead_on_a_pipeline_is_held_back_and_keeps_its_connection() {
     const REQUESTS: usize = 30_000;
     let cluster = single("lww").await;
@@ -150,6 +151,7 @@ async fn a_client_that_writes_far_ahead_on_a_pipeline_is_held_back_and_keeps_its
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn a_counter_stays_small_without_request_ids_and_random_ids_are_warned_of() {
     let cluster = single("lattice:pn-counter").await;
     let mut kv = cluster.kv(0).await;

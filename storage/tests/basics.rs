@@ -152,6 +152,7 @@ fn pressure_rises_with_what_waits_to_be_flushed_and_writers_are_never_stopped() 
 
 /// Runs several readers against a writer, flushes and compactions. A key's number must never decrease.
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn readers_never_see_a_key_vanish_or_go_back_while_tables_change_under_them() {
     let dir = tempfile::tempdir().unwrap();
     let (db, _) = threaded(dir.path(), Arc::new(NewestWins));

@@ -64,6 +64,7 @@ fn copy(from: &Db, to: &Db, mut spans: Vec<KeySpan>, keys_max: u64) {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn spans_arrive_whole_and_alone_and_their_chunks_make_one_run() {
     for seed in 0..40 {
         let ((from, mut model), fs) = (filled(&SimFs::new(), seed), SimFs::new());
@@ -92,6 +93,7 @@ fn runs_of_several_donors_are_merged_only_when_no_more_chunks_come() {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn an_ingest_hides_nothing_and_changes_no_other_key() {
     for seed in 0..40 {
         let (fs, (from, theirs)) = (SimFs::new(), filled(&SimFs::new(), seed));
@@ -129,6 +131,7 @@ fn invalid_pieces_are_rejected_and_a_dropped_table_leaves_no_file() {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn removed_spans_stay_away_and_what_is_written_there_later_stays() {
     for seed in 0..60 {
         let (fs, mut history, mut model) = (SimFs::new(), History::new(seed, 100), Model::default());
@@ -256,6 +259,7 @@ fn a_merge_under_way_brings_no_removed_key_back() {
 }
 
 #[test]
+#[ignore = "long: crashes at every I/O"]
 fn after_a_power_loss_a_chunk_is_whole_or_absent_and_a_removed_key_is_in_no_older_state() {
     let (from, _) = open(&SimFs::new()).unwrap();
     from.write((0..9).map(|key| put(&format!("new-{key}"), "v")).collect(), Durability::Sync).unwrap();

@@ -109,6 +109,7 @@ impl Load {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn steady_overwrites_stay_within_the_bounds_on_writes_and_space() {
     const KEYS: u64 = 500;
     for (is_leveled, written_max, space_max) in [(false, 2.4, 2.6), (true, 3.2, 1.5)] {
@@ -132,6 +133,7 @@ fn steady_overwrites_stay_within_the_bounds_on_writes_and_space() {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn each_span_follows_its_own_strategy_and_a_switch_alone_rewrites_nothing() {
     let mut load = Load::new(&options(), 500);
     load.fill(2_000);
@@ -157,6 +159,7 @@ fn each_span_follows_its_own_strategy_and_a_switch_alone_rewrites_nothing() {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn compactions_need_much_less_free_space_than_the_data() {
     for (value_bytes, count) in [(1_000, 3_000), (4_000, 750)] {
         let mut load = Load::new(&options(), value_bytes);
@@ -186,6 +189,7 @@ fn a_scan_keeps_collected_files_until_it_ends() {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn memory_descriptors_and_the_reads_of_an_open_do_not_grow_with_the_data() {
     let limits = Options { cache_bytes: 64 << 10, open_files_max: 8, table_value_files_max: 16, ..options() };
     let options = Options { block_bytes: 64, partition_blocks: 16, large_value_bytes: 200, ..limits };
@@ -235,6 +239,7 @@ fn work(db: &Db) {
 }
 
 #[test]
+#[ignore = "long: crashes at every I/O"]
 fn a_crash_at_every_io_of_a_flush_a_compaction_and_a_collection_changes_no_key() {
     let (base, model, options) = with_work_due();
     for at in 0.. {

@@ -100,6 +100,7 @@ fn settled(close: bool) -> (SimFs, Vec<Model>) {
 }
 
 #[test]
+#[ignore = "long: injects a fault at many places"]
 fn a_flipped_bit_in_a_table_is_an_error_or_harmless() {
     let (fs, models) = settled(true);
     let all = models.len() - 1;
@@ -122,6 +123,7 @@ fn a_flipped_bit_in_manifest_or_pointer_is_an_error_or_harmless() {
 }
 
 #[test]
+#[ignore = "long: injects a fault at many places"]
 fn a_flipped_bit_in_a_sealed_log_never_loses_a_write() {
     let (fs, models) = settled(true);
     let all = models.len() - 1;
@@ -131,6 +133,7 @@ fn a_flipped_bit_in_a_sealed_log_never_loses_a_write() {
 }
 
 #[test]
+#[ignore = "long: injects a fault at many places"]
 fn a_flipped_bit_in_an_open_log_loses_at_most_its_last_group() {
     let (fs, models) = settled(false);
     let all = models.len() - 1;

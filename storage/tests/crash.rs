@@ -145,6 +145,7 @@ fn every_crash_within_recovery(seed: u64, actions: usize, stride: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "long: crashes at every I/O"]
 fn a_crash_at_every_io_of_the_recovery_from_a_crash_at_every_io_loses_nothing() {
     let histories = std::env::var("MERGANSER_CRASH_HISTORIES").map_or(6, |text| text.parse().unwrap());
     let stride = std::env::var("MERGANSER_CRASH_STRIDE").map_or(5, |text| text.parse().unwrap());

@@ -135,6 +135,7 @@ fn with_unreadable_keys(seed: u64) -> (SimFs, Model) {
 }
 
 #[test]
+#[ignore = "long: injects a fault at many places"]
 fn beside_a_flipped_bit_everything_else_is_read_and_nothing_is_missing() {
     let (fs, model) = several_tables(1);
     let (mut all, mut some, mut tried) = (0, 0, 0);
@@ -149,6 +150,7 @@ fn beside_a_flipped_bit_everything_else_is_read_and_nothing_is_missing() {
 }
 
 #[test]
+#[ignore = "long: injects a fault at many places"]
 fn the_verifier_finds_what_reads_would_and_repair_ends_it_for_good() {
     let (fs, model) = several_tables(2);
     let (mut found, mut excised) = (0, 0);
@@ -354,7 +356,8 @@ fn a_span_is_excised_in_pieces_as_slots_are_repaired() {
 }
 
 #[test]
-fn a_crash_during_excision_leaves_the_range_damaged_or_excised() {
+#[ignore = "exhaustive: crashes at every I/O"]
+fn exhaustive_a_crash_during_excision_leaves_the_range_damaged_or_excised() {
     let (base, model) = with_unreadable_keys(4);
     let run = |fs: &SimFs| -> Result<(), Error> {
         let db = open_with(fs, unmerged())?.0;

@@ -288,6 +288,7 @@ fn a_log_that_cannot_be_started_is_not_tried_again_with_each_write() {
 /// A rotation may name the next log but fail to open it, as in a process that has run out of file
 /// descriptors. That leaves a log without a header.
 #[test]
+#[ignore = "long: injects a fault at many places"]
 fn a_rotation_without_file_descriptors_never_makes_the_next_open_fail() {
     for fault in [OpKind::Open, OpKind::Name, OpKind::Write] {
         for (skip, times) in (0..6).flat_map(|skip| (1..4).map(move |times| (skip, times))) {

@@ -164,6 +164,7 @@ fn consecutive_keys_of_one_source_are_lent_up_to_each_key_of_another() {
 }
 
 #[test]
+#[ignore = "long: runs many histories"]
 fn options_do_not_change_what_is_read() {
     for seed in 100..110 {
         let base = tiny_options();

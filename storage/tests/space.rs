@@ -253,6 +253,7 @@ fn a_small_share_is_freed_once_puts_stop() {
 }
 
 #[test]
+#[ignore = "long: writes and compacts much data"]
 fn removing_a_tenth_ends_a_full_disk() {
     for len in [200, 20_000] {
         let fs = SimFs::new();

@@ -78,6 +78,7 @@ async fn read_from_all(address: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn members_and_later_joiners_follow_a_founder_and_an_invited_node_that_move() {
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), node: free_address() };
@@ -120,6 +121,7 @@ async fn members_and_later_joiners_follow_a_founder_and_an_invited_node_that_mov
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn a_member_that_lost_its_directory_is_noticed_as_a_second_cluster_and_can_be_invited_again() {
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), node: free_address() };
@@ -171,6 +173,7 @@ async fn a_member_that_lost_its_directory_is_noticed_as_a_second_cluster_and_can
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn a_node_with_its_own_configuration_joins_and_returns_with_one_command_line() {
     let dir = tempfile::tempdir().unwrap();
     let (operator, b) = (Operator { dir: dir.path(), node: free_address() }, free_address());

@@ -33,10 +33,8 @@ fn code_blocks_are_from_the_examples() {
 }
 
 #[tokio::test]
+#[ignore = "long: needs the clients in other languages"]
 async fn other_languages_pass() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     // The tests look for `merganser` on the PATH, and the program under test may have another name.
     let bin = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(executable().canonicalize().unwrap(), bin.path().join("merganser")).unwrap();
@@ -57,6 +55,7 @@ async fn start_node() -> anyhow::Result<(LocalCluster, Client)> {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn concurrent_writers() -> anyhow::Result<()> {
     let (node, db) = start_node().await?;
     let mut writers = Vec::new();
@@ -70,10 +69,8 @@ async fn concurrent_writers() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long: takes seconds on a real cluster"]
 async fn uncertain_write() -> anyhow::Result<()> {
-    if merganser_long_tests::skipped() {
-        return Ok(());
-    }
     let (mut node, db) = start_node().await?;
     count_sale(&db, "tea").await?;
     node.console("pause a").await?;
@@ -86,10 +83,8 @@ async fn uncertain_write() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long: takes seconds on a real cluster"]
 async fn watch() -> anyhow::Result<()> {
-    if merganser_long_tests::skipped() {
-        return Ok(());
-    }
     let (node, db) = start_node().await?;
     add_item(&db, "ada", "tea").await?;
     let (sender, mut shown) = tokio::sync::mpsc::unbounded_channel();

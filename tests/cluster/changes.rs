@@ -82,10 +82,8 @@ async fn cursor_file_never_passes_an_unprinted_change() {
 }
 
 #[tokio::test]
+#[ignore = "long: takes seconds on a real cluster"]
 async fn foreign_or_expired_cursor_leaves_no_gap() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let (dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (shell, mut other) = tokio::join!(Shell::start(dir.path()), Shell::start(other_dir.path()));
     other.file.clone_from(&shell.file);

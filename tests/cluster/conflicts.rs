@@ -91,6 +91,7 @@ impl Shell {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn conflicts_are_explained_undone_rehearsed_and_watched() {
     let mut shell = Shell::start().await;
     tokio::join!(

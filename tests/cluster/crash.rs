@@ -13,6 +13,7 @@ const KEYS: usize = 60;
 type Acknowledged = BTreeMap<String, String>;
 
 #[tokio::test]
+#[ignore = "long: restarts each node of a real cluster"]
 async fn what_was_acknowledged_outlives_kill_9() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::start_in(executable(), directory.path(), 3).await.unwrap();

@@ -14,9 +14,6 @@ const PAGE: &str = include_str!("../../docs/reference/http.md");
 
 /// Returns whether the calling test must return at once, and then says why.
 async fn skipped() -> bool {
-    if merganser_long_tests::skipped() {
-        return true;
-    }
     let is_missing = Command::new("curl").arg("--version").output().await.is_err();
     if is_missing {
         assert!(std::env::var("MERGANSER_TOOLCHAINS").ok().is_none_or(|it| it != "required"), "no curl");
@@ -34,6 +31,7 @@ async fn sh(dir: &Path, script: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: needs curl"]
 async fn the_command_that_dev_prints_works_in_a_directory_with_an_odd_name() {
     if skipped().await {
         return;
@@ -55,6 +53,7 @@ async fn the_command_that_dev_prints_works_in_a_directory_with_an_odd_name() {
 }
 
 #[tokio::test]
+#[ignore = "long: needs curl"]
 async fn the_example_of_the_manual_works_and_an_uncertain_write_counts_once() {
     if skipped().await {
         return;

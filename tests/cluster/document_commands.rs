@@ -18,6 +18,7 @@ async fn document(shell: &Shell, key: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn documents_are_merged_recovered_and_copied() {
     let shell = Shell::start().await;
     let created = notes(&shell, "keyspace create docs --policy json-merge --timeout 5m").await;

@@ -153,10 +153,8 @@ async fn writers_fall_behind(nodes: &[Keyspace]) {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn one_datacenter_keeps_every_edit() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let nodes = through_each_node(&cluster).await;
     many_writers(&nodes).await;
@@ -166,10 +164,8 @@ async fn one_datacenter_keeps_every_edit() {
 }
 
 #[tokio::test]
-async fn two_datacenters_keep_every_edit() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
+#[ignore = "exhaustive: edits documents in two datacenters"]
+async fn exhaustive_two_datacenters_keep_every_edit() {
     let dir = tempfile::tempdir().unwrap();
     let options = ["--datacenters", "eu=3,us=3", "--wan-delay", "160ms"];
     let mut cluster = LocalCluster::start_with(executable(), dir.path(), &options).await.unwrap();

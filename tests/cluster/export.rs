@@ -41,6 +41,7 @@ async fn copy(cluster: &LocalCluster, from: &str, to: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn an_export_carries_everything_or_says_what_it_lacks() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let client = direct(&cluster, &cluster.addresses()[0]).await;

@@ -45,10 +45,8 @@ async fn status(operator: &Operator<'_>) -> anyhow::Result<(String, bool)> {
 }
 
 #[tokio::test]
-async fn a_full_cluster_shows_the_way_out() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
+#[ignore = "exhaustive: fills three disks, and needs the right to mount"]
+async fn exhaustive_a_full_cluster_shows_the_way_out() {
     let dir = tempfile::tempdir().unwrap();
     let disks: Option<Vec<_>> =
         ["a", "b", "c"].iter().map(|name| SmallDisk::mount(dir.path().join(name))).collect();

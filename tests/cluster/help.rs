@@ -36,6 +36,7 @@ fn commands_and_flags_have_headings() {
 }
 
 #[tokio::test]
+#[ignore = "long: runs many commands on a real cluster"]
 async fn examples_are_shown_and_work() {
     let dir = tempfile::tempdir().unwrap();
     let node = LocalCluster::start_temporary(executable()).await.unwrap();

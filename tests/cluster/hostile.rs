@@ -14,6 +14,7 @@ const SILENT: usize = 2_000;
 const GROWTH_KIB_MAX: u64 = 64 << 10;
 
 #[tokio::test]
+#[ignore = "long: opens thousands of connections"]
 async fn thousands_of_idle_connections_cost_little_and_block_no_client() {
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     // macOS has no hard limit, and may refuse a soft one above this.

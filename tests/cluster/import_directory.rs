@@ -23,10 +23,8 @@ fn files_wanted() -> usize {
 }
 
 #[tokio::test]
+#[ignore = "long: writes many keys to a real cluster"]
 async fn every_acknowledged_file_comes_back_byte_for_byte() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let (tree, back) = (directory.path().join("tree"), directory.path().join("back"));
     populate(&tree);

@@ -44,6 +44,7 @@ fn export(records: &[(String, String)]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: writes many keys to a real cluster"]
 async fn records_are_imported() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let client = direct(&cluster, &cluster.addresses()[0]).await;

@@ -72,10 +72,8 @@ const NOT_CARTS: [&[u8]; 10] = [
 ];
 
 #[tokio::test]
-async fn six_commands_attach_a_cart_in_each_language_and_all_carts_agree() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: needs the toolchain of each language"]
+async fn exhaustive_six_commands_attach_a_cart_in_each_language_and_all_carts_agree() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let cluster = LocalCluster::start_in(executable(), &directory.join("merganser-data"), 3).await.unwrap();

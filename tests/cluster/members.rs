@@ -135,10 +135,8 @@ async fn remove_lost_founder(admin: &Admin) {
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_editing_a_file() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), node: free_address() };
     let mut founder = operator.serve(&format!("--address {}", operator.node));
@@ -189,6 +187,7 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn keys_move_arc_by_arc_as_sorted_runs_and_bypass_the_receivers_log() {
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), node: free_address() };
@@ -224,7 +223,8 @@ async fn keys_move_arc_by_arc_as_sorted_runs_and_bypass_the_receivers_log() {
 }
 
 #[tokio::test]
-async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
+#[ignore = "exhaustive: changes members several times"]
+async fn exhaustive_dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start_in(executable(), dir.path(), 2).await.unwrap();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
@@ -261,10 +261,8 @@ async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn a_founder_that_was_removed_during_a_network_partition_learns_of_it_after_healing() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::start_in(executable(), dir.path(), 1).await.unwrap();
     cluster.console("grow 3").await.unwrap();

@@ -13,6 +13,7 @@ async fn both_sides_of_a_closed_partition_are_kept() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for timeouts"]
 async fn both_sides_of_a_silent_partition_are_kept() {
     check("cut silently a | b c").await;
 }

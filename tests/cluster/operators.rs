@@ -18,6 +18,7 @@ fn change(settings: KeyspaceSettings) -> KeyspaceUpdate {
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn changes_at_one_instant_through_two_nodes_are_ordered() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let addresses = cluster.addresses();
@@ -86,6 +87,7 @@ async fn changes_at_one_instant_through_two_nodes_are_ordered() {
 }
 
 #[tokio::test]
+#[ignore = "long: changes the members or metadata of a real cluster"]
 async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_metadata_on_it() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let last = [cluster.addresses()[2].clone()];

@@ -105,8 +105,9 @@ async fn replace_all_nodes(cluster: &mut LocalCluster) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn index_survives_faults_without_a_reset() {
-    if merganser_long_tests::skipped() || !has_client("python") {
+#[ignore = "exhaustive: runs an example through faults, and needs the Python client"]
+async fn exhaustive_index_survives_faults_without_a_reset() {
+    if !has_client("python") {
         return;
     }
     let mut cluster = LocalCluster::start(executable()).await.unwrap();

@@ -38,6 +38,7 @@ pub(crate) fn assert_exits(output: &Output, code: i32, said: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long: runs many commands on a real cluster"]
 async fn no_command_reports_a_false_success() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let admin = direct(&cluster, &cluster.addresses()[0]).await.admin();

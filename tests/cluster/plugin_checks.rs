@@ -48,6 +48,7 @@ fn plugin(directory: &Path, line: &str) -> std::process::Output {
 }
 
 #[test]
+#[ignore = "long: runs several law checks"]
 fn warnings_fail_only_if_they_are_denied() {
     let directory = tempfile::tempdir().unwrap();
     let denying = Settings { deny_warnings: true, ..Settings::default() };
@@ -77,8 +78,9 @@ fn warnings_fail_only_if_they_are_denied() {
 }
 
 #[tokio::test]
-async fn a_rust_project_has_fixed_random_numbers_and_declares_its_edits() {
-    if merganser_long_tests::skipped_unless_exhaustive() || !languages::is_installed("rust") {
+#[ignore = "exhaustive: needs the Wasm target"]
+async fn exhaustive_a_rust_project_has_fixed_random_numbers_and_declares_its_edits() {
+    if !languages::is_installed("rust") {
         return;
     }
     let directory = tempfile::tempdir().unwrap();

@@ -25,10 +25,8 @@ fn native_files(node: &Node) -> usize {
 }
 
 #[tokio::test]
-async fn what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: compiles many plugins on each node"]
+async fn exhaustive_what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let admin = direct(&cluster, &cluster.addresses()[0]).await.admin();
     let before: BTreeMap<String, usize> =
@@ -78,10 +76,8 @@ async fn what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
 }
 
 #[tokio::test]
-async fn concurrently_attaching_and_removing_a_plugin_lets_exactly_one_succeed() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: compiles many plugins on each node"]
+async fn exhaustive_concurrently_attaching_and_removing_a_plugin_lets_exactly_one_succeed() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let addresses = cluster.addresses();
     let [a, b] = [0, 1].map(|node| addresses[node].clone());
@@ -103,6 +99,7 @@ async fn concurrently_attaching_and_removing_a_plugin_lets_exactly_one_succeed()
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn a_lattice_that_violates_a_law_is_uploaded_and_attached_only_with_overrides() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let nodes = cluster.addresses();

@@ -51,10 +51,8 @@ fn code_blocks_are_from_the_examples() {
 }
 
 #[tokio::test]
+#[ignore = "long: needs the clients in other languages"]
 async fn examples_work() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("merganser-data");
     let cluster = LocalCluster::start_in(executable(), &data, 1).await.unwrap();

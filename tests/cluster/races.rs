@@ -15,6 +15,7 @@ const KEYS_AT_ONCE: usize = 16;
 const TIMEOUT_MS: u32 = 60_000;
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn conditions_have_one_winner() {
     let keys = merganser_long_tests::scaled(30, merganser_long_tests::reduced_unless_exhaustive(150, 1_000));
     let cluster = LocalCluster::start(executable()).await.unwrap();

@@ -19,6 +19,7 @@ fn sorts(entries: &[Entry]) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "long: writes many keys to a real cluster"]
 async fn a_partition_is_read_in_order_while_a_node_is_away() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let nodes = cluster.addresses();

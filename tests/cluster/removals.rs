@@ -49,10 +49,8 @@ async fn read_and_remove(keys: &Keyspace, add: &str, remove: &'static str) {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn imported_elements_can_be_removed() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [source, target] = dirs.each_ref().map(|dir| Operator { dir: dir.path(), node: free_address() });
     let _nodes = [&source, &target].map(|it| it.serve(&format!("--address {}", it.node)));
@@ -72,10 +70,8 @@ async fn imported_elements_can_be_removed() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn elements_of_retired_actors_can_be_removed() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), node: free_address() };
     let flags = format!("--address {} --set repair.collect_period_ms=100", operator.node);

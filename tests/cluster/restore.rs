@@ -13,7 +13,8 @@ async fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn five_nodes_restored_from_rolling_copies_serve_every_key() {
+#[ignore = "exhaustive: restores five nodes"]
+async fn exhaustive_five_nodes_restored_from_rolling_copies_serve_every_key() {
     let (dev, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut cluster = LocalCluster::start_in(executable(), dev.path(), 5).await.unwrap();
     let names: Vec<String> = cluster.nodes().iter().map(|node| node.name.clone()).collect();

@@ -22,6 +22,7 @@ fn failure_text(output: &Output) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: runs many commands on a real cluster"]
 async fn an_operator_turns_on_access_control_and_every_node_enforces_it() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let (all, own) = (cluster.addresses(), cluster.certificates().to_owned());

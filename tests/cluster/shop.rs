@@ -29,8 +29,9 @@ fn python(cluster: &LocalCluster, program: &str) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "long: needs the Python client"]
 async fn no_name_or_item_is_given_twice() {
-    if merganser_long_tests::skipped() || !has_client("python") {
+    if !has_client("python") {
         return;
     }
     let mut cluster = LocalCluster::start(executable()).await.unwrap();

@@ -90,6 +90,7 @@ fn root_of_whole(spans: &[NodeSpan]) -> anyhow::Result<NodeSpan> {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn a_trace_shows_a_request_in_every_node_and_plugin_that_had_a_part_in_it() {
     let (collector, endpoint) = Collector::start().await;
     let operator = Operator::new("three-nodes").await;

@@ -36,6 +36,7 @@ fn trailer(status: &Status, name: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for timeouts"]
 async fn writes_that_waited_at_a_paused_node_do_not_overwrite_later_ones() {
     const SECOND: Duration = Duration::from_secs(1);
     let mut cluster = LocalCluster::start(executable()).await.unwrap();

@@ -61,15 +61,15 @@ async fn every_node_shows(nodes: &[Keyspace], expected: &Value) {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn thirty_edits_on_each_side_of_a_closed_partition_all_apply() {
     edit_in_partition("cut a | b c").await;
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn thirty_edits_on_each_side_of_a_silent_partition_all_apply() {
-    if !merganser_long_tests::skipped() {
-        edit_in_partition("cut silently a | b c").await;
-    }
+    edit_in_partition("cut silently a | b c").await;
 }
 
 async fn edit_in_partition(partition: &str) {
@@ -115,6 +115,7 @@ async fn edit_in_partition(partition: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on each node"]
 async fn invalid_json_and_a_forged_base_get_typed_errors_and_change_nothing() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     // By default, a busy node would store a value that it could not validate in time.

@@ -3,11 +3,11 @@
 //!
 //! The trace records for each keystroke what its author had seen. Each person is an Automerge document that
 //! has seen exactly that. Their edits are put as batches of raw changes, as an editor would save them; a
-//! batch may depend on changes that have not arrived yet. `cargo test` replays a part of the trace. To replay
+//! batch may depend on changes that have not arrived yet. The test replays a part of the trace. To replay
 //! all of it:
 //!
 //! ```text
-//!   MERGANSER_TRACE=whole cargo test -p merganser --test cluster trace -- --nocapture
+//!   MERGANSER_TRACE=whole cargo test --workspace --test cluster trace:: -- --ignored --nocapture
 //! ```
 //!
 //! For a part, the expected text is what Automerge computes without the store. For the whole trace, it is the
@@ -35,7 +35,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 const TRACE: &[u8] = include_bytes!("../data/friendsforever.json.gz");
 /// The number of changes in one put: about 140 keystrokes.
 const BATCH: usize = 20;
-/// The number of keystrokes that `cargo test` replays.
+/// The number of keystrokes that the test replays.
 const PART: usize = 3_000;
 
 #[derive(Deserialize)]
@@ -144,10 +144,8 @@ fn batches(changes: &[(usize, Change)]) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: replays an editing trace"]
+async fn exhaustive_two_people_type_through_two_nodes_and_every_node_ends_with_their_text() {
     let trace = trace();
     let whole = std::env::var("MERGANSER_TRACE").is_ok_and(|value| value == "whole");
     let keystrokes = if whole { trace.txns.len() } else { PART };
@@ -196,8 +194,9 @@ async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text()
 }
 
 #[tokio::test]
-async fn two_devices_sync_across_partitions_and_a_new_one_gets_their_text() {
-    if merganser_long_tests::skipped_unless_exhaustive() || !has_client("typescript") {
+#[ignore = "exhaustive: replays an editing trace"]
+async fn exhaustive_two_devices_sync_across_partitions_and_a_new_one_gets_their_text() {
+    if !has_client("typescript") {
         return;
     }
     let whole = std::env::var("MERGANSER_TRACE").is_ok_and(|value| value == "whole");

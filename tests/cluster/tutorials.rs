@@ -87,10 +87,8 @@ pub(crate) async fn follow(name: &str, steps: &[Step], directory: &Path, node: &
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn the_commands_of_the_datacenter_guide_print_what_it_shows() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let page = include_str!("../../docs/how-to/use-several-datacenters.md");
     let (directory, options) =
         (tempfile::tempdir().unwrap(), ["--datacenters", "eu=3,us=3", "--wan-delay", "80ms"]);

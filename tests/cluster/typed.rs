@@ -43,6 +43,7 @@ fn save_as_on_windows(dir: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "long: runs many commands on a real cluster"]
 async fn commands_work_as_people_type_them_and_errors_suggest_a_fix() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path();

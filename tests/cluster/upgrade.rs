@@ -80,6 +80,7 @@ async fn write(kept: Keyspace, is_over: Arc<AtomicBool>) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "long: restarts each node of a real cluster"]
 async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_nothing() {
     let mut cluster = Cluster::start(EARLIER).await;
     cluster.client.admin().create_keyspace("kept", Default::default()).await.unwrap();
@@ -130,10 +131,8 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
 }
 
 #[tokio::test]
+#[ignore = "long: restarts each node of a real cluster"]
 async fn the_secrets_of_a_cluster_change_while_it_runs_and_contexts_stay_good() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let mut cluster = Cluster::start(LATER).await;
     cluster.client.admin().create_keyspace("kept", Default::default()).await.unwrap();
     let kept = cluster.client.keyspace("kept");

@@ -34,10 +34,8 @@ async fn has(program: &str) -> bool {
 }
 
 #[tokio::test]
-async fn recorded_outages_raise_their_alert_and_no_other() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
+#[ignore = "exhaustive: evaluates days of metrics, and needs Prometheus"]
+async fn exhaustive_recorded_outages_raise_their_alert_and_no_other() {
     if !has("promtool").await {
         return;
     }
@@ -49,10 +47,8 @@ async fn recorded_outages_raise_their_alert_and_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "long: needs Prometheus"]
 async fn a_killed_node_raises_its_alert_and_no_other() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     if !has("prometheus").await {
         return;
     }

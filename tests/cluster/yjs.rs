@@ -1,10 +1,10 @@
 //! Replays the editing trace with two Yjs documents that the TypeScript client syncs through different nodes.
 //! `clients/typescript/tools/yjs-trace.ts` plays the authors, checks the texts, and asks for network partitions.
 //!
-//! `cargo test` replays a part of the trace. To replay all of it:
+//! The test replays a part of the trace. To replay all of it:
 //!
 //! ```text
-//!   MERGANSER_LONG_TESTS=1 MERGANSER_TRACE=whole cargo test --workspace --test cluster yjs
+//!   MERGANSER_TRACE=whole cargo test --workspace --test cluster yjs -- --ignored
 //! ```
 
 use crate::{direct, executable, prepared::has_client, root};
@@ -14,12 +14,13 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
-/// The number of keystrokes that `cargo test` replays.
+/// The number of keystrokes that the test replays.
 const PART: &str = "1000";
 
 #[tokio::test]
+#[ignore = "long: needs the TypeScript client"]
 async fn trace_survives_partitions() {
-    if merganser_long_tests::skipped() || !has_client("typescript") {
+    if !has_client("typescript") {
         return;
     }
     let mut cluster = LocalCluster::start(executable()).await.unwrap();

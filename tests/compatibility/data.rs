@@ -52,10 +52,8 @@ fn check_release_data(release: &str) {
 }
 
 #[test]
+#[ignore = "long: runs real nodes for the recorded releases"]
 fn the_data_of_every_release_opens_whole() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     for release in Release::all() {
         println!("release {}", release.name);
         check_release_data(&release.name);
@@ -63,6 +61,7 @@ fn the_data_of_every_release_opens_whole() {
 }
 
 #[test]
+#[ignore = "long: runs real nodes for the recorded releases"]
 fn released_datacenters_and_conflict_logs_open() {
     for release in Release::all().iter().filter(|release| !release.is_before("0.1.2")) {
         let mut cluster = Cluster::unpack(&release.name, DATACENTERS);
@@ -112,6 +111,7 @@ fn large_value() -> String {
 }
 
 #[test]
+#[ignore = "long: runs real nodes for the recorded releases"]
 fn released_backups_restore() {
     for release in Release::all().iter().filter(|release| !release.is_before("0.1.2")) {
         let mut cluster = Cluster::unpack(&release.name, DATACENTERS);

@@ -14,6 +14,7 @@ const PLUGINS: [(&str, &str); 4] =
 const CHANGED: i32 = 6;
 
 #[test]
+#[ignore = "long: runs real nodes for the recorded releases"]
 fn released_documents_atomic_keys_and_feeds_work() {
     for release in Release::all().iter().filter(|release| !release.is_before("0.1.3")) {
         let mut cluster = Cluster::unpack(&release.name, "documents.tar.gz");

@@ -128,6 +128,7 @@ fn served_by(program: &Path) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "long: runs real nodes for the recorded releases"]
 fn released_http_routes_are_served() {
     if let Some(recording) = Recording::of(HTTP) {
         recording.write_lines(HTTP, served_by(&recording.program));

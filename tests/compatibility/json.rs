@@ -135,6 +135,7 @@ fn record(recording: &Recording) {
 }
 
 #[test]
+#[ignore = "long: runs real nodes for the recorded releases"]
 fn released_json_fields_and_metrics_are_still_there() {
     if let Some(recording) = Recording::of(JSON) {
         record(&recording);

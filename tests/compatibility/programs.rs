@@ -83,10 +83,8 @@ async fn run_examples(release: &str, addresses: &[String]) {
 }
 
 #[tokio::test]
+#[ignore = "long: runs real nodes for the recorded releases"]
 async fn released_examples_run() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     for release in Release::all() {
         let dev = Dev::start(program());
         run_examples(&release.name, &dev.addresses("client")).await;
@@ -94,10 +92,8 @@ async fn released_examples_run() {
 }
 
 #[tokio::test]
-async fn released_examples_run_after_an_upgrade() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: upgrades a cluster of each release"]
+async fn exhaustive_released_examples_run_after_an_upgrade() {
     for release in Release::all() {
         println!("release {}", release.name);
         let mut cluster = Cluster::unpack(&release.name, "data.tar.gz");

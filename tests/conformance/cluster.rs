@@ -100,10 +100,8 @@ impl Report {
 }
 
 #[tokio::test]
+#[ignore = "long: needs the clients in other languages"]
 async fn a_real_cluster_with_all_clients() -> Result<()> {
-    if merganser_long_tests::skipped() {
-        return Ok(());
-    }
     let mut report = Report { failures: Vec::new(), began: Instant::now() };
     let mut drivers: Vec<Driver> = join_all(CLIENTS.map(Driver::start)).await.into_iter().flatten().collect();
     let clients: Vec<&str> = drivers.iter().map(|driver| driver.client).collect();

@@ -191,10 +191,8 @@ async fn check_real_datacenters(driver: &mut Driver, cluster: &LocalCluster) -> 
 }
 
 #[tokio::test]
+#[ignore = "long: needs the clients in other languages"]
 async fn two_real_datacenters_with_all_clients() -> Result<()> {
-    if merganser_long_tests::skipped() {
-        return Ok(());
-    }
     let directory = tempfile::tempdir()?;
     let cluster =
         LocalCluster::start_with(&executable(), directory.path(), &["--datacenters", "eu=2,us=1"]).await?;

@@ -49,9 +49,6 @@ impl Driver {
         if client == "rust" {
             return Some(Driver { client, kind: Kind::Rust(Box::default()) });
         }
-        if merganser_long_tests::skipped() {
-            return None;
-        }
         let language = client.trim_end_matches("-asyncio");
         // A driver without input ends at once.
         let status = program(client).stdin(Stdio::null()).status().await.unwrap();

@@ -31,8 +31,9 @@ fn each_readme_shows_its_example() -> Result<()> {
 }
 
 #[tokio::test]
-async fn automerge_syncs_with_a_released_module() -> Result<()> {
-    if merganser_long_tests::skipped_unless_exhaustive() || Driver::start("typescript").await.is_none() {
+#[ignore = "exhaustive: needs the TypeScript client"]
+async fn exhaustive_automerge_syncs_with_a_released_module() -> Result<()> {
+    if Driver::start("typescript").await.is_none() {
         return Ok(());
     }
     let directory = tempfile::tempdir()?;

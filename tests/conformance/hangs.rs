@@ -265,9 +265,6 @@ async fn elect(cluster: &mut LocalCluster, drivers: &[Driver]) -> Result<()> {
 async fn on_cluster(run: impl AsyncFnOnce(&mut LocalCluster, &[Driver]) -> Result<()>) -> Result<()> {
     /// Concurrent runs would disturb each other's measurements.
     static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return Ok(());
-    }
     let _turn = TURN.lock().await;
     let drivers: Vec<Driver> = join_all(CLIENTS.map(Driver::start)).await.into_iter().flatten().collect();
     let directory = tempfile::tempdir()?;
@@ -278,7 +275,8 @@ async fn on_cluster(run: impl AsyncFnOnce(&mut LocalCluster, &[Driver]) -> Resul
 }
 
 #[tokio::test]
-async fn latency() -> Result<()> {
+#[ignore = "exhaustive: measures each client for minutes"]
+async fn exhaustive_latency() -> Result<()> {
     on_cluster(async |cluster, drivers| {
         say("| Client | Fault | Request | Healthy p99 (ms) | Slowest | p99 after 2 s |");
         for driver in drivers {
@@ -292,7 +290,8 @@ async fn latency() -> Result<()> {
 }
 
 #[tokio::test]
-async fn saturation() -> Result<()> {
+#[ignore = "exhaustive: measures each client for minutes"]
+async fn exhaustive_saturation() -> Result<()> {
     on_cluster(async |cluster, drivers| {
         for driver in drivers {
             saturate(cluster, driver).await?;
@@ -303,6 +302,7 @@ async fn saturation() -> Result<()> {
 }
 
 #[tokio::test]
-async fn elections() -> Result<()> {
+#[ignore = "exhaustive: measures each client for minutes"]
+async fn exhaustive_elections() -> Result<()> {
     on_cluster(elect).await
 }

@@ -184,21 +184,25 @@ async fn scripted_nodes_with_rust() {
 }
 
 #[tokio::test]
+#[ignore = "long: needs the Python client"]
 async fn scripted_nodes_with_python() {
     check_on_scripted_nodes("python").await;
 }
 
 #[tokio::test]
+#[ignore = "long: needs the Python client"]
 async fn scripted_nodes_with_python_asyncio() {
     check_on_scripted_nodes("python-asyncio").await;
 }
 
 #[tokio::test]
+#[ignore = "long: needs the TypeScript client"]
 async fn scripted_nodes_with_typescript() {
     check_on_scripted_nodes("typescript").await;
 }
 
 #[tokio::test]
+#[ignore = "long: needs the Go client"]
 async fn scripted_nodes_with_go() {
     check_on_scripted_nodes("go").await;
 }

@@ -181,10 +181,8 @@ async fn run(cluster: &mut LocalCluster) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long: needs the clients in other languages"]
 async fn all_routes_change_sides() -> Result<()> {
-    if merganser_long_tests::skipped() {
-        return Ok(());
-    }
     let directory = tempfile::tempdir()?;
     let mut cluster = LocalCluster::start_in(&executable(), directory.path(), 5).await?;
     let result = run(&mut cluster).await;

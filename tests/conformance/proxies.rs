@@ -116,10 +116,8 @@ impl Proxy {
 }
 
 #[tokio::test]
-async fn no_timely_write_is_late() -> Result<()> {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return Ok(());
-    }
+#[ignore = "exhaustive: needs haproxy and nginx"]
+async fn exhaustive_no_timely_write_is_late() -> Result<()> {
     let mut drivers: Vec<Driver> = join_all(CLIENTS.map(Driver::start)).await.into_iter().flatten().collect();
     let cluster = LocalCluster::start(&executable()).await?;
     let admin = cluster.client()?.connect(cluster.addresses()).await?.admin();

@@ -36,10 +36,8 @@ async fn run_table(driver: &mut Driver, connect: &Value, client: &Client) -> Res
 }
 
 #[tokio::test]
+#[ignore = "long: needs the clients in other languages"]
 async fn behaviors_hold_on_all_routes() -> Result<()> {
-    if merganser_long_tests::skipped() {
-        return Ok(());
-    }
     let mut drivers: Vec<Driver> = join_all(CLIENTS.map(Driver::start)).await.into_iter().flatten().collect();
     let cluster = LocalCluster::start(&executable()).await?;
     drivers.push(Driver::stateless("http", StatelessDriver::http(&cluster)?));

@@ -256,10 +256,8 @@ async fn a_paused_node_is_left(driver: &mut Driver, script: &Script) -> Result<(
 /// All clients run each slow scenario at once. `memory_is_bounded` keeps the thread busy, which would make the
 /// keepalives of another scenario time out.
 #[tokio::test]
-async fn slow_watches_with_all_clients() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
+#[ignore = "exhaustive: waits for a minute"]
+async fn exhaustive_slow_watches_with_all_clients() {
     let check = async |client: &'static str, measures_memory: bool| {
         let mut driver = Driver::start(client).await?;
         let failures = if measures_memory {

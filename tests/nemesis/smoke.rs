@@ -4,10 +4,8 @@
 use std::{path::Path, process::Command};
 
 #[test]
+#[ignore = "long: injects faults for half a minute"]
 fn a_short_nemesis_finds_nothing() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let nemesis = Path::new(env!("CARGO_BIN_EXE_nemesis"));
     assert!(
         nemesis.with_file_name("merganser").is_file(),

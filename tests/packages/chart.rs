@@ -250,6 +250,7 @@ impl Release {
 }
 
 #[test]
+#[ignore = "long: needs Helm"]
 fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     if !has_helm() {
         return;
@@ -321,6 +322,7 @@ foundingReleases:
 ";
 
 #[test]
+#[ignore = "long: needs Helm"]
 fn two_releases_found_a_cluster_across_datacenters() {
     if !has_helm() {
         return;
@@ -336,6 +338,7 @@ fn two_releases_found_a_cluster_across_datacenters() {
 }
 
 #[test]
+#[ignore = "long: needs Helm"]
 fn a_release_adds_a_datacenter_to_a_running_cluster() {
     if !has_helm() {
         return;
@@ -370,6 +373,7 @@ foundingReleases: [{release: shop, datacenter: default, nodes: 2, domain: shop.e
 }
 
 #[test]
+#[ignore = "long: needs Helm"]
 fn the_founders_of_an_installed_release_render_as_they_did() {
     if !has_helm() {
         return;
@@ -395,6 +399,7 @@ peer_address = \"shop-0.shop.default.svc:7501\"
 }
 
 #[test]
+#[ignore = "long: needs Helm"]
 fn contradictory_datacenters_are_refused() {
     if !has_helm() {
         return;

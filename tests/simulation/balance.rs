@@ -80,10 +80,8 @@ fn worst((clusters, zones, weights): Family) -> (f64, f64) {
 }
 
 #[test]
-fn shares_are_within_five_percent_and_a_change_moves_little_more_than_it_must() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: builds many rings"]
+fn exhaustive_shares_are_within_five_percent_and_a_change_moves_little_more_than_it_must() {
     let sorts: [Family; 4] = [(350, 1, &[1.0]), (50, 1, &[1.0, 1.5, 2.0]), (50, 3, &[1.0]), (50, 4, &[1.0])];
     assert_eq!(sorts.iter().map(|sort| sort.0 * CHANGES).sum::<u64>(), 10_000);
     let found = sorts.map(worst);

@@ -335,6 +335,7 @@ fn the_same_seed_is_the_same_run_here_and_in_another_process() {
 }
 
 #[test]
+#[ignore = "long: runs twenty seeds"]
 fn different_seeds_are_different_runs() {
     let hashes: std::collections::BTreeSet<u64> =
         (1..=20).map(|seed| run(Options::from_seed(seed, 50), false).trace_hash).collect();

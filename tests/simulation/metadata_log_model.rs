@@ -250,10 +250,8 @@ fn search(mutant: Option<Mutant>) -> Result<HashSet<State>, usize> {
 }
 
 #[test]
-fn no_version_gets_two_values_and_each_proposer_can_win() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: searches a model"]
+fn exhaustive_no_version_gets_two_values_and_each_proposer_can_win() {
     let states = search(None).expect("a version has one value");
     let ends: HashSet<Id> = states.iter().filter_map(|state| state.chosen[1]).collect();
     println!("{} states", states.len());

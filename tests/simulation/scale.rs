@@ -65,10 +65,8 @@ fn print_table(few: &Measurement, many: &Measurement) {
 }
 
 #[test]
-fn traffic_of_140_nodes() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: simulates 140 nodes"]
+fn exhaustive_traffic_of_140_nodes() {
     let [few, many] = [14, 140].map(|nodes| {
         measure(nodes).unwrap_or_else(|it| panic!("{nodes} nodes, {}: {}", it.property, it.text))
     });

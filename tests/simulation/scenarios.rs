@@ -11,6 +11,7 @@ fn every_scenario_passes() {
 }
 
 #[test]
+#[ignore = "long: runs each scenario with its mutant"]
 fn every_scenario_detects_its_mutant() {
     for scenario in &SCENARIOS {
         let (check, _) = scenario.run(Some(scenario.bug));

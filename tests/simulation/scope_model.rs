@@ -291,10 +291,8 @@ fn search(change: Change, rules: Rules) -> Result<HashSet<Model>, Model> {
 }
 
 #[test]
-fn no_order_of_a_collection_a_change_of_members_and_an_abort_brings_a_value_back() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: searches a model"]
+fn exhaustive_no_order_of_a_collection_a_change_of_members_and_an_abort_brings_a_value_back() {
     let cases: [(Change, &[Plan]); 6] = [
         (Change::ShiftsScope, &[Plan::Before, Plan::Ended]),
         (Change::MovesPrimary, &[Plan::Ended]),
@@ -315,7 +313,8 @@ fn no_order_of_a_collection_a_change_of_members_and_an_abort_brings_a_value_back
 }
 
 #[test]
-fn each_rule_of_the_scope_is_needed() {
+#[ignore = "exhaustive: searches a model"]
+fn exhaustive_each_rule_of_the_scope_is_needed() {
     for (change, rules) in [
         (Change::ShiftsScope, Rules::StrayNotAsked),
         (Change::ShiftsScope, Rules::HintOutlivesScope),

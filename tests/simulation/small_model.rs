@@ -4,10 +4,8 @@
 use merganser_tests::small_model::{Bounds, SPACES, Variant, search};
 
 #[test]
-fn no_order_of_puts_crashes_lost_disks_and_collected_deletes_breaks_a_promise() {
-    if merganser_long_tests::skipped_unless_exhaustive() {
-        return;
-    }
+#[ignore = "exhaustive: searches a model"]
+fn exhaustive_no_order_of_puts_crashes_lost_disks_and_collected_deletes_breaks_a_promise() {
     for bounds in SPACES {
         let found = search(bounds, Variant::Production);
         println!("{bounds:?}: {} states, {} steps", found.states, found.steps);

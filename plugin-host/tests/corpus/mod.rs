@@ -65,6 +65,7 @@ fn cpu_ticks() -> u64 {
 }
 
 #[test]
+#[ignore = "long: compiles dozens of hostile modules"]
 fn each_is_refused_or_ended_by_name_and_soon() {
     let cases: Vec<Case> = admission::cases().into_iter().chain(calls::cases()).collect();
     assert!(cases.len() >= 60, "{} cases", cases.len());

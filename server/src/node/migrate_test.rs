@@ -65,10 +65,8 @@ fn contents(db: &Db) -> Vec<(Bytes, Record)> {
 }
 
 #[test]
+#[ignore = "long: crashes at every I/O"]
 fn a_crash_at_any_point_of_the_migration_ends_in_the_same_data() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let (config, original) = fixture("a");
     let whole = original.crash_image(0);
     let first = whole.ops();

@@ -61,6 +61,7 @@ async fn an_unreachable_write_quorum_needs_force() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn an_uploaded_plugin_resolves_conflicts() {
     let (_cluster, http) = node("siblings").await;
     http.send("POST", "/v1/plugins", &[], "not a module").await.refused(400, "invalid_argument");

@@ -15,6 +15,7 @@ async fn write_twice(http: &Http, path: &str) -> [String; 2] {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn conditions_on_a_value() {
     // The headers, and the statuses of a read and of a write.
     let rows: [(Headers, u16, u16); 15] = [

@@ -68,6 +68,7 @@ async fn patches_change_only_what_they_name() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn refused_patches_change_nothing() {
     let (_cluster, http, created) = with_document().await;
     let (path, unchanged) = (key("a"), [MERGE_PATCH, ("if-match", created.header("etag"))]);
@@ -85,6 +86,7 @@ async fn refused_patches_change_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn racing_claims_have_one_winner() {
     let (_cluster, http, created) = with_document().await;
     let claim = async |name: &str| {
@@ -113,6 +115,7 @@ async fn racing_claims_have_one_winner() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn patch_needs_both_rights() {
     for right in ["read:k", "write:k"] {
         let (cluster, _, token) = crate::rights::closed(&[right]).await;
@@ -124,6 +127,7 @@ async fn patch_needs_both_rights() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn missing_base_is_asked_for() {
     let (mut cluster, http, created) = with_document().await;
     for count in 1..=40 {
@@ -147,6 +151,7 @@ async fn missing_base_is_asked_for() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn discard_is_reported_and_undone() {
     let (_cluster, http, created) = with_document().await;
     put_title(&http, "a", &created, "first").await.is(200);
@@ -176,6 +181,7 @@ async fn discard_is_reported_and_undone() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn merged_put_claims_nothing_unseen() {
     let (_cluster, http, created) = with_document().await;
     set(&http, json!({ "unseen": true })).await;
@@ -191,6 +197,7 @@ async fn merged_put_claims_nothing_unseen() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn put_refuses_context_of_patch() {
     let (_cluster, http, _) = with_document().await;
     let patched = http.send("PATCH", &key("b"), &[MERGE_PATCH], r#"{"unseen":true}"#).await.is(200);
@@ -200,6 +207,7 @@ async fn put_refuses_context_of_patch() {
 }
 
 #[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
 async fn replay_is_reported_and_explained() {
     let (_cluster, http, _) = with_document().await;
     http.send("PATCH", K, &[], r#"{"write_back_never":true}"#).await.is(200);

@@ -130,10 +130,8 @@ async fn a_key_above_its_rate_limit_says_when_to_retry() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for timeouts"]
 async fn senders_that_stall_are_cut_off_while_others_are_served() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let (cluster, http) = node("lww").await;
     let in_headers = head("PUT", &key("a?blind"), "content-le");
     let in_body = head("PUT", &key("a?blind"), "content-length: 4\r\n\r\nmi");

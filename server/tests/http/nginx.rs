@@ -43,6 +43,7 @@ fn start(program: &str, dir: &Path, site: &str) -> Nginx {
 }
 
 #[tokio::test]
+#[ignore = "long: needs nginx"]
 async fn documented_configuration_works() {
     let is_installed = |program: &&str| Command::new(program).arg("-v").output().is_ok();
     let Some(program) = ["nginx", "/usr/sbin/nginx"].into_iter().find(is_installed) else {

@@ -32,6 +32,7 @@ fn a_value_put_by_the_client_is_read_at_every_node() {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn no_request_takes_a_second_while_a_node_hangs() {
     run_scenario(
         2,
@@ -184,6 +185,7 @@ fn a_message_beyond_its_limit_is_refused_by_name_and_its_connection_goes_on() {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn uploads_that_trickle_keep_nobody_out_and_end() {
     run_scenario(
         6,

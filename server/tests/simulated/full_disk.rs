@@ -59,6 +59,7 @@ async fn delete(kv: &mut KvClient<Channel>, key: &str) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_full_disk_gives_a_typed_error_serves_reads_and_deletes_and_recovers() {
     run_scenario(
         31,
@@ -137,6 +138,7 @@ async fn fill(world: &World, names: &[&str]) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_full_majority_takes_deletes_and_changes() {
     run_scenario(
         32,

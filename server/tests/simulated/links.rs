@@ -47,7 +47,8 @@ fn keepalive_ends_a_black_holed_link_and_it_is_dialled_again() {
 }
 
 #[test]
-fn without_keepalive_a_black_holed_link_stays_one() {
+#[ignore = "exhaustive: simulates whole servers under faults"]
+fn exhaustive_without_keepalive_a_black_holed_link_stays_one() {
     run_scenario(11, no_keepalive, async |world| {
         lose_half_a_second().await;
         pass(Duration::from_secs(60)).await;
@@ -59,6 +60,7 @@ fn without_keepalive_a_black_holed_link_stays_one() {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_one_way_partition_stops_no_quorum_and_heals() {
     run_scenario(
         12,
@@ -129,6 +131,7 @@ fn what_waits_for_a_slow_peer_is_bounded_and_slows_no_quorum() {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_node_that_hangs_is_known_to_be_back_soon_after() {
     run_scenario(
         14,
@@ -148,7 +151,8 @@ fn a_node_that_hangs_is_known_to_be_back_soon_after() {
 
 /// Both sides may dial, and with a long round trip their links could close each other.
 #[test]
-fn a_distant_node_that_restarts_is_linked_once() {
+#[ignore = "exhaustive: simulates whole servers under faults"]
+fn exhaustive_a_distant_node_that_restarts_is_linked_once() {
     run_scenario(
         15,
         |_| {},

@@ -17,6 +17,7 @@ async fn restart(world: &World, name: &'static str) -> anyhow::Result<Duration> 
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn nodes_link_although_each_lookup_takes_twelve_seconds_and_a_known_address_is_used_meanwhile() {
     resolve_with(|name| Answer { after: Duration::from_secs(12), addresses: Some(vec![name.into()]) });
     run_scenario(
@@ -33,6 +34,7 @@ fn nodes_link_although_each_lookup_takes_twelve_seconds_and_a_known_address_is_u
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn the_last_good_addresses_are_used_while_the_resolver_fails() {
     run_scenario(
         22,
@@ -63,6 +65,7 @@ fn a_dead_first_address_does_not_hide_the_second() {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_node_whose_name_leads_to_its_old_address_dials_the_others() {
     for moved in NAMES {
         resolve_with(move |name| {

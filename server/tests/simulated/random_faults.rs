@@ -25,10 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const CONVERGED_MAX: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn nothing_acknowledged_is_lost_or_doubled_under_random_faults() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     for seed in seeds() {
         let history = run(seed);
         let (acknowledged, unknown) = (history.count(End::Acknowledged), history.count(End::Unknown));

@@ -30,6 +30,7 @@ async fn are_there(client: &Client, values: &[String]) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_graceful_stop_causes_no_client_errors() {
     run_scenario(
         21,
@@ -76,6 +77,7 @@ fn a_graceful_stop_causes_no_client_errors() {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_stop_leaves_no_pipelined_write_uncertain() {
     run_scenario(
         21,
@@ -105,6 +107,7 @@ fn a_stop_leaves_no_pipelined_write_uncertain() {
 }
 
 #[test]
+#[ignore = "long: simulates whole servers under faults"]
 fn a_node_that_lost_power_comes_back_and_nothing_acknowledged_is_lost() {
     run_scenario(
         22,

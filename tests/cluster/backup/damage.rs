@@ -23,6 +23,7 @@ fn number(value: &Value) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn damage_is_healed_and_salvaged() {
     let site = Site::start(1).await;
     for name in ["carts", "orders"] {
@@ -64,6 +65,7 @@ async fn damage_is_healed_and_salvaged() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn a_salvage_accounts_for_every_key() {
     const KEYS: u64 = 80;
     let site = Site::start(1).await;
@@ -105,6 +107,7 @@ async fn a_salvage_accounts_for_every_key() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn not_every_backup_updates_the_metric() {
     let mut site = Site::start(1).await;
     site.run("keyspace create carts").await;
@@ -127,10 +130,8 @@ async fn not_every_backup_updates_the_metric() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn one_keyspace_does_not_stop_the_others() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let mut site = Site::start(3).await;
     site.run("keyspace create orders").await;
     // At W = 1, a backup needs every replica.

@@ -15,6 +15,7 @@ async fn put(keyspace: &Keyspace, level: Level, key: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn a_local_backup_works_during_a_partition_and_a_later_one_adds_the_other_side() {
     let dir = tempfile::tempdir().unwrap();
     let (path, options) = (dir.path().join("cluster"), ["--datacenters", "eu=2,us=1"]);
@@ -72,10 +73,8 @@ async fn a_local_backup_works_during_a_partition_and_a_later_one_adds_the_other_
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn a_majority_of_atomic_copies_is_enough() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let (path, options) = (dir.path().join("cluster"), ["--datacenters", "ap=1,eu=1,us=1"]);
     let mut site =

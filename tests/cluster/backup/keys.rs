@@ -22,6 +22,7 @@ async fn query(keyspace: &Keyspace) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn keys_come_back_into_a_live_keyspace() {
     let site = Site::start(1).await;
     let keyspaces = [("plain", ""), ("lww", " --policy lww"), ("strict", " --delete delete-wins")];
@@ -80,10 +81,8 @@ async fn keys_come_back_into_a_live_keyspace() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn replicated_types_go_back() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let site = Site::start(3).await;
     for (name, first, mistake, next, expected) in [
         ("pn-counter", "+7", "reset", "+1", "8"),

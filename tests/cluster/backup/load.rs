@@ -77,10 +77,8 @@ async fn back_up_through_an_outage(site: &mut Site, server: &mut Seaweed) {
 }
 
 #[tokio::test]
-async fn backups_under_load_hold_every_acknowledged_write() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
+#[ignore = "exhaustive: backs up five nodes under load, and needs SeaweedFS"]
+async fn exhaustive_backups_under_load_hold_every_acknowledged_write() {
     let mut server = Seaweed::new();
     let mut site = Site::start(5).await;
     let module = &include_bytes!("../../../plugins/artifacts/template-cart.wasm")[..];

@@ -125,6 +125,7 @@ async fn count(keyspace: &Keyspace, key: &str) -> u64 {
 
 /// `tests/data/README.md` says what the fixture holds.
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn a_backup_of_format_1_restores_whole() {
     let site = Site::start(1).await;
     let fixture = include_bytes!("../../data/backup-format-1.tar.gz");
@@ -161,10 +162,8 @@ async fn a_backup_of_format_1_restores_whole() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn killed_commands_harm_nothing_and_a_restore_resumes() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let site = Site::start(1).await;
     site.add_bulk().await;
     site.run("backup create saved").await;
@@ -204,6 +203,7 @@ async fn killed_commands_harm_nothing_and_a_restore_resumes() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn damage_and_missing_rights_are_named() {
     let mut site = Site::start(1).await;
     site.fails("backup create saved", "not_found", "no keyspaces").await;
@@ -249,6 +249,7 @@ async fn damage_and_missing_rights_are_named() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn a_query_resumes_validation_after_a_restore() {
     use merganser_core::model::version::{FragmentValue, Fragments, KeyState, ValidationStatus, codec};
     let site = Site::start(1).await;

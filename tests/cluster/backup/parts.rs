@@ -28,6 +28,7 @@ async fn check_restore(site: &Site, location: &str) {
 
 /// `tests/data/README.md` says what the fixture holds.
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn parts_and_format_2_restore_whole() {
     let site = Site::start(1).await;
     site.run("keyspace create carts --policy lww").await;

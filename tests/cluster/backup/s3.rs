@@ -159,6 +159,7 @@ async fn start(tls: Option<TlsAcceptor>) -> (Site, Shared) {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn passing_failures_are_retried() {
     let (mut site, bucket) = start(None).await;
     // The machine has no root certificates.
@@ -188,6 +189,7 @@ async fn passing_failures_are_retried() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn a_private_authority_is_trusted_on_request() {
     #[allow(deprecated, reason = "deprecated only because it lacks post-quantum algorithms")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -207,10 +209,8 @@ async fn a_private_authority_is_trusted_on_request() {
 }
 
 #[tokio::test]
-async fn slow_transfers_are_not_cut_off() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
+#[ignore = "exhaustive: waits for half a minute"]
+async fn exhaustive_slow_transfers_are_not_cut_off() {
     let (site, bucket) = start(None).await;
     site.run(&format!("backup create {AT}")).await;
     // With 4 MiB in one block, the upload may take minutes, so a busy machine does not matter.
@@ -232,6 +232,7 @@ async fn slow_transfers_are_not_cut_off() {
 }
 
 #[tokio::test]
+#[ignore = "long: backs up or restores a real cluster"]
 async fn uploads_name_their_encryption_key() {
     let (mut site, bucket) = start(None).await;
     let variables = [("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"), ("AWS_SSE_KMS_KEY_ID", "alias/backups")];

@@ -133,10 +133,8 @@ async fn reads_succeed(pairs: &[Pair], count: usize) {
 }
 
 #[tokio::test]
-async fn a_datacenter_comes_and_goes_and_n_changes_under_load_with_a_node_killed() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
+#[ignore = "exhaustive: changes copies four times under load"]
+async fn exhaustive_a_datacenter_comes_and_goes_and_n_changes_under_load_with_a_node_killed() {
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let mut nodes = BTreeMap::from([("a", operator.serve(&format!("--address {}", operator.node)))]);

@@ -17,6 +17,7 @@ fn assert_invalid(result: Result<impl Debug, Error>, expected_field: &str, expec
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn impossible_copies_and_levels_are_rejected_with_advice() {
     let dir = tempfile::tempdir().unwrap();
     let options = ["--datacenters", "eu=2,us=1"];

@@ -35,10 +35,8 @@ async fn until_it_says(operator: &Operator<'_>, words: &str, wanted: &str) -> St
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn losing_the_destination_keeps_the_keys() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {}", operator.node));
@@ -90,10 +88,8 @@ async fn losing_the_destination_keeps_the_keys() {
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn a_loss_between_two_steps_is_explained() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {}", operator.node));
@@ -132,12 +128,10 @@ async fn a_loss_between_two_steps_is_explained() {
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn many_keyspaces_leave_in_several_changes() {
     /// More than one change can alter.
     const KEYSPACES: usize = 130;
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {}", operator.node));

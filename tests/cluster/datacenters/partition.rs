@@ -105,10 +105,8 @@ async fn check(node: &Client, name: &str, expected: &Expected) -> anyhow::Result
 }
 
 #[tokio::test]
+#[ignore = "long: starts several datacenters"]
 async fn edits_and_counts_from_both_sides_of_a_partition_reach_all_six_nodes() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let seconds = std::env::var("MERGANSER_PARTITION_SECONDS")
         .map_or(8, |text| text.parse().expect("MERGANSER_PARTITION_SECONDS must be a whole number"));
     let dir = tempfile::tempdir().unwrap();

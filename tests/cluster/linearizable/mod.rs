@@ -38,8 +38,9 @@ const RETIRE_PERIOD: Duration = Duration::from_millis(500);
 const SCRIPT: usize = 6;
 
 #[tokio::test]
+#[ignore = "long: needs the linearizability checker"]
 async fn atomic_is_linearizable_and_lww_is_not() {
-    if merganser_long_tests::skipped() || !is_prepared(CHECKER, "tests/linearizability/check") {
+    if !is_prepared(CHECKER, "tests/linearizability/check") {
         return;
     }
     // It is removed only if the test passes, because a failure needs the histories and the nodes' logs.

@@ -119,6 +119,7 @@ fn what_two_sides_of_a_partition_took_becomes_one_record_on_all_by_repair() {
 }
 
 #[test]
+#[ignore = "long: builds a state beyond the size limit"]
 fn an_oversized_state_is_rejected_reported_and_not_resent_and_a_client_can_resolve_it() {
     let mut cluster = cluster(4);
     (0..4).for_each(|node| cluster.isolate(node));

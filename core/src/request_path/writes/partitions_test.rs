@@ -606,6 +606,7 @@ fn retired_writes_are_not_awaited() {
 }
 
 #[test]
+#[ignore = "long: runs many edits"]
 fn editors_keep_saving_beside_each_other() {
     check(merge_at_write(), "ada=130 ben=130 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
@@ -702,6 +703,7 @@ fn concurrent_deletes_begin_no_era() {
 }
 
 #[test]
+#[ignore = "long: runs many edits"]
 fn shared_delete_copies_nothing_into_a_successor() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
     for (is_cut_off, has_era) in [(false, false), (true, false), (true, true)] {

@@ -505,6 +505,7 @@ fn a_retry_that_takes_effect_elsewhere_is_noticed() {
 
 /// After a burst fills the table of request ids, the node must not reject writes forever.
 #[test]
+#[ignore = "long: fills the table of request ids"]
 fn a_node_with_a_full_id_table_accepts_writes_again_once_the_ids_expire() {
     let mut cluster = Cluster::new(1);
     cluster.keyspace("k", Policy::Lww);

@@ -191,6 +191,7 @@ fn an_empty_disk_is_rebuilt_and_a_full_one_needs_no_reading_anew() {
 }
 
 #[test]
+#[ignore = "long: repairs many keys"]
 fn a_slot_of_many_keys_is_compared_page_by_page() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);

@@ -58,6 +58,7 @@ fn sent(cluster: &Cluster) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "long: repairs many keys"]
 fn a_lost_table_is_taken_once_from_the_others_together() {
     for policy in POLICIES {
         let mut cluster = equal_cluster(policy());
@@ -124,6 +125,7 @@ fn what_only_one_of_the_others_holds_is_there_when_the_range_is_given_up() {
 }
 
 #[test]
+#[ignore = "long: repairs many keys"]
 fn a_replaced_disk_is_rebuilt_with_each_key_about_once() {
     for policy in POLICIES {
         let mut cluster = equal_cluster(policy());

@@ -144,6 +144,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long: checks every slot"]
     fn a_slot_is_shared_with_each_of_its_other_primaries_and_nobody_else() {
         let node = |i: u64| RingNode::new(NodeId(i), "", 1.0, 16);
         let ring = Ring::new((1..=5).map(node).collect());

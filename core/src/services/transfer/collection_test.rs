@@ -65,10 +65,8 @@ fn uncollected(cluster: &mut Cluster, keys: usize, phase: Phase) -> BTreeSet<Byt
 }
 
 #[test]
+#[ignore = "long: simulates forty nodes"]
 fn forty_nodes_collect_during_a_replacement() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let keys = 300;
     let (mut cluster, affected) = paused_replacement(40, keys);
     let left = uncollected(&mut cluster, keys, Phase::Copy);

@@ -68,6 +68,7 @@ const STRING: Native = Native {
 };
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn lawful_lattices_pass() {
     let flag =
         Native { validate: |state| state == "0" || state == "1", generate: |_| Some("0".into()), ..NUMBER };
@@ -101,6 +102,7 @@ fn nothing_tried_is_no_success() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn ties_spellings_and_number_formats_are_found() {
     let first_spelling = Native {
         merge: |_, states| {
@@ -155,6 +157,7 @@ fn ties_spellings_and_number_formats_are_found() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn bugs_that_need_many_or_large_inputs_are_found() {
     let long_prefix = Native {
         merge: |_, states| greatest(states, |state| state.bytes().take(1_000).collect::<Vec<_>>()),
@@ -288,10 +291,8 @@ fn register(state: &str) -> Option<(u64, &str)> {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn tolerances_and_depth_limits_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let document = Native {
         validate: |state| {
             serde_json::from_str(state).is_ok_and(|mut json: Value| {

@@ -69,11 +69,13 @@ fn slot(state: Option<&str>) -> (u32, Vec<u8>) {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn a_lawful_counter_passes_without_a_generator_for_states() {
     assert_all(&[("counter", Lawful, COUNTER)]);
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn broken_operations_are_found() {
     assert_all(&[
         (
@@ -114,10 +116,8 @@ fn broken_operations_are_found() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn broken_queries_fingerprints_and_retirements_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let drops_actors = Native {
         retire: |state, actors| {
             encode(&decode(Some(state)).into_iter().filter(|(dot, ..)| !actors.contains(&dot.0)).collect())

@@ -46,10 +46,8 @@ const CART: Native = Native {
 const FIRST_WINS: Native = Native { resolve: |_, siblings| combine(siblings, |first, _| first), ..CART };
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn lawful_resolvers_pass() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let delete_wins = Native {
         resolve: |_, siblings| {
             if values(siblings).count() < siblings.len() { Answer::Delete } else { cart(siblings) }
@@ -76,10 +74,8 @@ fn lawful_resolvers_pass() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn broken_resolvers_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     static CALLS: AtomicU32 = AtomicU32::new(0);
     let random = Native {
         resolve: |_, siblings| typed(siblings, Some(CALLS.fetch_add(1, Ordering::Relaxed).to_string())),
@@ -141,10 +137,8 @@ fn broken_resolvers_are_found() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn bugs_with_tombstones_and_content_types_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let unwraps = Native {
         resolve: |_, siblings| siblings[0].content.as_ref().map(|_| cart(siblings)).unwrap(),
         ..CART

@@ -175,10 +175,8 @@ fn text_with(three_way: fn(&KeyInfo, &Base, &Sibling, &Sibling) -> Answer) -> Na
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn lawful_three_way_merges_pass() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     assert_all(&[
         ("cart", Lawful, cart_with(|_, b, l, r| cart(b, l, r))),
         (
@@ -202,10 +200,8 @@ fn lawful_three_way_merges_pass() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn three_way_merges_that_lose_edits_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     fn sum([base, left, right]: [Option<u32>; 3]) -> Option<u32> {
         Some(left?.saturating_add(right?).saturating_sub(base.unwrap_or(0)))
     }
@@ -264,10 +260,8 @@ fn three_way_merges_that_lose_edits_are_found() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn three_way_merges_that_favor_a_side_or_fail_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     static CALLS: AtomicU32 = AtomicU32::new(0);
     fn cart_if(is_handled: bool, base: &Base, left: &Sibling, right: &Sibling) -> Answer {
         assert!(is_handled);

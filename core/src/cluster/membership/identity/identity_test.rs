@@ -95,6 +95,7 @@ fn a_node_that_crashes_a_hundred_times_lists_no_actor_that_did_nothing() {
 }
 
 #[test]
+#[ignore = "long: starts a node a thousand times"]
 fn a_context_stays_small_through_a_thousand_starts_that_each_write() {
     let mut cluster = cluster(Policy::Siblings);
     let mut most = 0;

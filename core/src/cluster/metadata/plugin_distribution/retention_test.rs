@@ -174,6 +174,7 @@ fn where_plugins_weigh_too_much_together_those_that_nobody_uses_are_named() {
 }
 
 #[test]
+#[ignore = "long: announces a thousand modules"]
 fn modules_are_announced_however_many_there_are_and_no_more_than_a_thousand_are_taken() {
     let mut cluster = Cluster::new(2);
     let hash_of = |index: usize| PluginHash(*blake3::hash(&index.to_be_bytes()).as_bytes());

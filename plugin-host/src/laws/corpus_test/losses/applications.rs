@@ -187,10 +187,8 @@ fn mailboxes(resolve: fn(&KeyInfo, &[Sibling]) -> Answer) -> Native {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn sensible_merges_pass() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let greatest = mailboxes(|_, all| {
         all.iter()
             .filter_map(|sibling| sibling.content.as_deref())
@@ -213,10 +211,8 @@ fn sensible_merges_pass() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn broken_records_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     assert_all(&[
         (
             "a task is one value",
@@ -305,10 +301,8 @@ fn broken_records_are_found() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn broken_texts_and_mailboxes_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     assert_all(&[
         (
             "a removed row returns",

@@ -152,10 +152,8 @@ fn latest_update() -> Native {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn sensible_merges_pass() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let whole_items = with!(|name, parts| (name == "*" && is_conflict(parts)).then(|| greatest(parts)));
     let union_of_tags = with!(|name, parts| {
         arrays(parts, |[_, left, right]| sorted_set(left.iter().chain(right))).filter(|_| name == "tags")
@@ -179,10 +177,8 @@ fn sensible_merges_pass() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn lost_edits_in_arrays_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     assert_all(&[
         ("an array is one value", LOSES, with!(|_, p| arrays(p, |_| Vec::new()).map(|_| greatest(p)))),
         (
@@ -213,10 +209,8 @@ fn lost_edits_in_arrays_are_found() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn lost_members_and_creations_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let silent = Native { report: || Some(Report::default()), ..with!(|_, _| None) };
     assert_all(&[
         ("the latest creation wins", LOSES, orders(|_, b, l, r| latest_if(*b == Base::None, b, l, r))),
@@ -241,10 +235,8 @@ fn latest_if(is_latest: bool, base: &Base, left: &Sibling, right: &Sibling) -> A
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn altered_values_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     assert_all(&[
         (
             "numbers are doubles",
@@ -271,6 +263,7 @@ fn altered_values_are_found() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn a_sum_is_sent_to_a_replicated_type() {
     let inventory = with!(|_, p| {
         let [base, left, right] = p.map(|part| part?.as_u64());

@@ -109,10 +109,8 @@ fn record(texts: [&str; 3]) -> Answer {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn sensible_merges_pass() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let union = tags_with(|_, b, l, r| opening(b, [l, r], "", |all| tags(all, |[_, l, r]| l | r)));
     assert_all(&[
         ("profile", Lawful, profiles(|_, b, l, r| opening(b, [l, r], "{}", |all| profile(all, |_, _| ())))),
@@ -130,10 +128,8 @@ fn sensible_merges_pass() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn lost_edits_are_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let lenient = profiles(|_, b, l, r| opening(b, [l, r], "{}", |all| profile(all, |_, _| ())));
     assert_all(&[
         (

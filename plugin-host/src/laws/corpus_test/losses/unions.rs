@@ -50,10 +50,8 @@ const TAGS: Native = Native {
 };
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn sensible_merges_pass() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let first_five = Native {
         validate: |state| (TAGS.validate)(state) && words(&[state]).len() <= 5,
         merge: |_, states| lines(words(states).into_iter().take(5)),
@@ -76,10 +74,8 @@ fn sensible_merges_pass() {
 }
 
 #[test]
+#[ignore = "long: runs whole law checks"]
 fn lost_large_and_unusual_data_is_found() {
-    if merganser_long_tests::skipped() {
-        return;
-    }
     let skips_large = scores(|_, all| highest(all, |all| if all.len() > 500 { Scores::new() } else { all }));
     let ascii_only =
         scores(|_, all| highest(all, |all| all.into_iter().filter(|(name, _)| name.is_ascii()).collect()));
