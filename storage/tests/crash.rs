@@ -4,13 +4,20 @@
 //! loses power in a seeded way, and is reopened. The recovered state must equal the model after some prefix
 //! of the writes that includes the last durable acknowledgement. No write may be partly applied.
 //!
-//! For a long run, use `MERGANSER_CRASH_HISTORIES=1000 cargo test -p merganser-storage --release crash::`.
+//! For a long run, use
+//! `MERGANSER_CRASH_HISTORIES=1000 cargo test -p merganser-storage --release crash:: -- --include-ignored`.
 //! Add `MERGANSER_CRASH_STRIDE=1` to test every crash point during recovery too.
 
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::*;
 
 use crate::harness::*;
+
+/// Returns how many histories a test runs, given their number in the exhaustive run.
+fn history_count(exhaustive: u64) -> u64 {
+    let default = if is_exhaustive() { exhaustive } else { 2 };
+    std::env::var("MERGANSER_CRASH_HISTORIES").map_or(default, |text| text.parse().unwrap())
+}
 
 /// The model after each write, and how many writes are known to be durable.
 #[derive(Default)]
@@ -104,7 +111,7 @@ fn every_crash_point(seed: u64, actions: usize, images: u64) -> u64 {
 
 #[test]
 fn acknowledged_writes_survive_a_crash_at_every_io() {
-    let histories = std::env::var("MERGANSER_CRASH_HISTORIES").map_or(12, |text| text.parse().unwrap());
+    let histories = history_count(12);
     let points: u64 = (0..histories).map(|seed| every_crash_point(seed, 60, 3)).sum();
     println!("{points} crash points of {histories} histories");
     assert!(points > 400 * histories, "{points} crash points are too few to mean anything");
@@ -147,7 +154,7 @@ fn every_crash_within_recovery(seed: u64, actions: usize, stride: u64) -> u64 {
 #[test]
 #[ignore = "long: crashes at every I/O"]
 fn a_crash_at_every_io_of_the_recovery_from_a_crash_at_every_io_loses_nothing() {
-    let histories = std::env::var("MERGANSER_CRASH_HISTORIES").map_or(6, |text| text.parse().unwrap());
+    let histories = history_count(6);
     let stride = std::env::var("MERGANSER_CRASH_STRIDE").map_or(5, |text| text.parse().unwrap());
     let points: u64 = (200..200 + histories).map(|seed| every_crash_within_recovery(seed, 60, stride)).sum();
     println!("{points} crash points within recoveries of {histories} histories");

@@ -277,3 +277,8 @@ pub(crate) fn check_no_stray_files(fs: &SimFs, db: &Db) {
         (metrics.tables, metrics.value_files)
     );
 }
+
+/// Returns whether this is the exhaustive run (docs/internals/testing.md).
+pub(crate) fn is_exhaustive() -> bool {
+    std::env::var_os("MERGANSER_LONG_TESTS").is_some_and(|value| value == "all")
+}

@@ -60,8 +60,7 @@ fn measure(fs: &SimFs, keys: u64, cache_bytes: u64) -> (f64, u64) {
 
 #[test]
 fn a_get_reads_a_block_and_a_value() {
-    let is_exhaustive = std::env::var_os("MERGANSER_LONG_TESTS").is_some_and(|value| value == "all");
-    let keys = if is_exhaustive { 400_000 } else { 20_000 };
+    let keys = if is_exhaustive() { 400_000 } else { 20_000 };
     let fs = SimFs::new();
     let stored = fill(&fs, keys);
     assert!(stored.runs >= RUNS, "{stored:?}");

@@ -2,6 +2,7 @@
 //! starts, and again after a restart.
 //!
 //! The quick run leaves out what takes long: the demo, the tutorials and the clients in other languages.
+//! Only the exhaustive run repeats those after the restart.
 
 use crate::tutorials::{follow, steps};
 use crate::{executable, prepared::has_client, root, text};
@@ -43,6 +44,7 @@ const CLIENT_EXAMPLES: [(&[&str], &str, &str); 7] = [
 #[tokio::test]
 async fn pages_work_in_order_and_after_restart() {
     let is_long = merganser_long_tests::enabled();
+    let is_exhaustive = merganser_long_tests::exhaustive();
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     std::os::unix::fs::symlink(root().join("plugins"), directory.join("plugins")).unwrap();
@@ -63,7 +65,7 @@ async fn pages_work_in_order_and_after_restart() {
     run_rust_examples(&cluster).await;
     cluster.stop().await;
 
-    if is_long {
+    if is_exhaustive {
         // This demo finds the tutorial's fourth node, and no toolchain.
         let output = text(&dev(directory, &["--demo", "--exit"]).env("PATH", "").output().await.unwrap());
         assert_is_whole_demo(&output);
@@ -75,7 +77,7 @@ async fn pages_work_in_order_and_after_restart() {
     }
     let cluster = Dev::start(directory, &[]).await;
     cluster.follow(README, &readme).await;
-    if is_long {
+    if is_exhaustive {
         cluster.follow(FIRST_CLUSTER, start_over).await;
         cluster.follow(FIRST_CLUSTER, tutorial).await;
         run_client_examples(&cluster).await;

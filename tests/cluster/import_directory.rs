@@ -19,7 +19,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Returns how many files to import.
 fn files_wanted() -> usize {
-    merganser_long_tests::reduced_unless_exhaustive(1_200, 3_000)
+    merganser_long_tests::reduced_unless_exhaustive(600, 3_000)
 }
 
 #[tokio::test]

@@ -48,15 +48,11 @@ fn export(records: &[(String, String)]) -> String {
 async fn records_are_imported() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let client = direct(&cluster, &cluster.addresses()[0]).await;
-    // The nodes take some seconds to compile a plugin.
-    let plugins = merganser_long_tests::scaled(None, Some("json-merge"));
-    for policy in ["siblings", "lww", "atomic"].into_iter().chain(plugins) {
+    for policy in ["siblings", "lww", "atomic", "json-merge"] {
         ensure_keyspace(&client.admin(), policy, policy).await.unwrap();
         the_last_record_wins(&cluster, &client.keyspace(policy)).await;
     }
-    if merganser_long_tests::enabled() {
-        states_are_merged_unless_overwritten(&cluster, &client).await;
-    }
+    states_are_merged_unless_overwritten(&cluster, &client).await;
     an_interrupted_import_is_completed(&cluster, &client.keyspace("siblings")).await;
     expiry_and_dry_run(&cluster, &client).await;
     bad_input_is_reported(&cluster).await;

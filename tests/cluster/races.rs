@@ -17,7 +17,7 @@ const TIMEOUT_MS: u32 = 60_000;
 #[tokio::test]
 #[ignore = "long: compiles plugins on each node"]
 async fn conditions_have_one_winner() {
-    let keys = merganser_long_tests::scaled(30, merganser_long_tests::reduced_unless_exhaustive(150, 1_000));
+    let keys = merganser_long_tests::reduced_unless_exhaustive(30, 1_000);
     let cluster = LocalCluster::start(executable()).await.unwrap();
     create_keyspaces(&cluster).await;
     let nodes = join_all((0..cluster.nodes().len()).map(|node| stub(&cluster, node))).await;

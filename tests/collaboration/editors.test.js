@@ -1,4 +1,4 @@
-// Runs each case with each library, on one cluster.
+// Runs the cases with each library, on one cluster. The short run gives the later libraries only the basic case.
 
 import { execSync } from "node:child_process";
 import { after, afterEach, before, describe, test } from "node:test";
@@ -9,8 +9,9 @@ import { startFixture } from "./fixture.js";
 import { LIBRARIES } from "./libraries.js";
 import { startSite } from "./site.js";
 
+const BASIC = { "edits and cursors cross gateways": cases.acrossGateways };
 const SHORT = {
-  "edits and cursors cross gateways": cases.acrossGateways,
+  ...BASIC,
   "a large paste stops only its tab": cases.largePaste,
   "acknowledged edits survive a lost quorum": cases.lostQuorum,
 };
@@ -25,7 +26,11 @@ const LONG = {
   "no document opens empty without a quorum": cases.openWithoutQuorum,
   "closed documents leave no watch": cases.closedDocuments,
 };
-const chosen = process.env.MERGANSER_LONG_TESTS === "all" ? { ...SHORT, ...LONG } : SHORT;
+
+function casesFor(library) {
+  if (process.env.MERGANSER_LONG_TESTS === "all") return { ...SHORT, ...LONG };
+  return library === LIBRARIES[0] ? SHORT : BASIC;
+}
 
 let cluster;
 let browser;
@@ -56,7 +61,7 @@ for (const library of LIBRARIES) {
     // A case that fails may leave nodes down.
     afterEach(() => cluster.restart());
 
-    for (const [name, run] of Object.entries(chosen)) {
+    for (const [name, run] of Object.entries(casesFor(library))) {
       test(name, async (t) => run(await startFixture(t, { cluster, browser, site, library })));
     }
   });

@@ -15,15 +15,20 @@ use merganser_examples::local::LocalCluster;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Returns a line for each cell that fails.
-async fn run_table(driver: &mut Driver, connect: &Value, client: &Client) -> Result<String> {
+/// Returns a line for each cell that fails. In the long run, the routes take turns with each row's policies.
+async fn run_table(driver: &mut Driver, turn: usize, connect: &Value, client: &Client) -> Result<String> {
     driver.ok(connect.clone()).await?;
     let route = driver.client;
     let mut failures = String::new();
     let chosen = std::env::var("MERGANSER_ROWS").unwrap_or_default();
     ensure!(TABLE.iter().any(|row| row.name.contains(&chosen)), "no row matches `{chosen}`");
-    for row in TABLE.iter().filter(|row| row.name.contains(&chosen)) {
+    let runs_all_policies = merganser_long_tests::exhaustive() || !chosen.is_empty();
+    for (row_index, row) in TABLE.iter().filter(|row| row.name.contains(&chosen)).enumerate() {
+        let own_policy = row.policies[(row_index + turn) % row.policies.len()];
         for &policy in row.policies {
+            if !runs_all_policies && policy != own_policy {
+                continue;
+            }
             let key = Key::new(policy.keyspace(), format!("{route} {}", row.name));
             let observer = client.keyspace(policy.keyspace());
             let mut cell = Cell { driver, policy, key, observer, client, connect };
@@ -68,7 +73,9 @@ async fn behaviors_hold_on_all_routes() -> Result<()> {
     let began = Instant::now();
     // A hedged read can send later writes to another node, and in `lww` only the first knows a request id.
     let connect = with(connect(&cluster), json!({"hedge": false}));
-    let results = join_all(drivers.iter_mut().map(|driver| run_table(driver, &connect, &observer))).await;
+    let tables =
+        drivers.iter_mut().enumerate().map(|(turn, driver)| run_table(driver, turn, &connect, &observer));
+    let results = join_all(tables).await;
     say(&format!("conformance: the table of behaviors took {:.0?}", began.elapsed()));
     cluster.stop().await?;
     let failures = results.into_iter().collect::<Result<String>>()?;

@@ -1,6 +1,6 @@
 //! The simulation tests: seed sweeps, every mutant, determinism checks, the
 //! exhaustive models, and the algebra of states. `MERGANSER_LONG_TESTS=1` tries all mutants and regression
-//! seeds, and `MERGANSER_LONG_TESTS=all` adds the full sweeps and the models.
+//! seeds, and `MERGANSER_LONG_TESTS=all` runs the whole sweeps.
 //!
 //! `docs/internals/testing.md` explains longer runs, traces, and what to do about a failure.
 
@@ -27,6 +27,9 @@ use merganser_tests::sim::{Options, Report, run};
 
 /// The number of ordinary seeds in the exhaustive run (docs/internals/testing.md).
 const SEEDS: u64 = 1_500;
+/// The long run divides the length of each sweep by this.
+const LONG_SWEEP_DIVISOR: u64 = 80;
+const LONG_SWEEP_MIN: u64 = 2;
 const OPS: u64 = 200;
 /// The number of seeds within which each mutant must be detected.
 const BUDGET: u64 = 500;
@@ -38,9 +41,9 @@ fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Returns the length of a sweep that has `all` seeds in the exhaustive run. The long run has a twentieth.
+/// Returns the length of a sweep that has `all` seeds in the exhaustive run.
 fn seed_count(quick: u64, all: u64) -> u64 {
-    scaled(quick, long::reduced_unless_exhaustive(quick.max(all / 20), all))
+    scaled(quick, long::reduced_unless_exhaustive((all / LONG_SWEEP_DIVISOR).max(LONG_SWEEP_MIN), all))
 }
 
 fn describe_failures(reports: &[Report]) -> String {
@@ -126,9 +129,9 @@ fn regression_seeds_pass() {
 #[test]
 fn all_properties_hold_under_faults() {
     let make = |index| Options::from_seed(index + 1, OPS);
-    let sum = seeds::sweep(seed_count(20, SEEDS), threads(), 3, make, |_, _| {});
+    let sum = seeds::sweep(seed_count(8, SEEDS), threads(), 3, make, |_, _| {});
     assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
-    assert_eq!(sum.runs, seed_count(20, SEEDS));
+    assert_eq!(sum.runs, seed_count(8, SEEDS));
     if long::exhaustive() {
         assert_covered(&sum);
     }
@@ -138,7 +141,7 @@ fn all_properties_hold_under_faults() {
 /// the exhaustive run has enough seeds for that.
 fn assert_profile_holds(profile: Profile, count: u64, outcomes: &[(&str, u64)]) {
     let sum =
-        seeds::sweep(seed_count(2, count), threads(), 3, |index| profile.options(index + 1, OPS), |_, _| {});
+        seeds::sweep(seed_count(1, count), threads(), 3, |index| profile.options(index + 1, OPS), |_, _| {});
     assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
     for (what, times_min) in outcomes.iter().filter(|_| long::exhaustive()) {
         assert!(sum.coverage.get(*what).is_some_and(|times| times > times_min), "{what}: {:?}", sum.coverage);

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-const SEEDS: Range<u64> = 1..5;
+const SEEDS: Range<u64> = 1..3;
 const EXHAUSTIVE_SEEDS: Range<u64> = 1..21;
 const CLIENTS: u64 = 3;
 const KEYS: u32 = 6;
