@@ -55,6 +55,12 @@ pub fn on_sent(to: &str, speaks: Protocol, message: &Message) -> Check {
 
 /// Checks a message that a node receives.
 pub fn on_received(to: &str, speaks: Protocol, message: &Message) -> Check {
+    // A `ChosenDelta` holds a catalog too, which cannot be decoded without its base layout. A simulated release either
+    // lacks that message or reads every catalog.
+    assert!(
+        speaks < Protocol::V9 || speaks == Protocol::NEWEST,
+        "`catalog_to_store` must expand `ChosenDelta`"
+    );
     match catalog_to_store(message).map(Catalog::protocol) {
         Some(protocol) if protocol > speaks => violated(
             "C27",
@@ -63,10 +69,6 @@ pub fn on_received(to: &str, speaks: Protocol, message: &Message) -> Check {
         _ => Ok(()),
     }
 }
-
-// A `ChosenDelta` holds a catalog too, which cannot be decoded without its base layout. `on_sent` allows it only from
-// protocol 9 on, so its receiver can read every catalog until there is a later protocol.
-const _: () = assert!(Protocol::NEWEST.0 == Protocol::V9.0, "`catalog_to_store` must expand `ChosenDelta`");
 
 /// Returns the catalog that the receiver of `message` must store.
 fn catalog_to_store(message: &Message) -> Option<&Catalog> {

@@ -32,9 +32,11 @@ impl Protocol {
     pub const V8: Protocol = Protocol(8);
     /// Adds what cancels the abandoned attempts of retried writes in documents and lattices.
     pub const V9: Protocol = Protocol(9);
+    /// Adds updates of documents whose attempts have different values.
+    pub const V10: Protocol = Protocol(10);
     /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
     /// on the protocol that introduced it, so that it stays available when a later one is added.
-    pub const NEWEST: Protocol = Protocol::V9;
+    pub const NEWEST: Protocol = Protocol::V10;
 }
 
 impl Default for Protocol {
