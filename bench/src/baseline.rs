@@ -131,6 +131,7 @@ fn get_reply(value: Bytes) -> v1::GetReply {
     v1::GetReply {
         revision: Bytes::new(),
         merges_at_write: false,
+        accepts_reruns: false,
         atomic: false,
         state: v1::State::Found as i32,
         siblings: vec![sibling],

@@ -273,6 +273,7 @@ mod tests {
             accepts_base: false,
             merges_at_write: false,
             atomic: false,
+            accepts_reruns: false,
             revision: Bytes::new(),
         };
         ScanItem {

@@ -6,12 +6,17 @@ use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, SKEW_MS_M
 use crate::runtime::draft::Issued;
 use xxhash_rust::xxh3::xxh3_64;
 
+/// The identity of every update, whose attempts can have different values. It is stored in marks and edit ids.
+const UPDATE_IDENTITY: u64 = 6;
+
 /// What identifies a client's write, and what its client knows of earlier attempts.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt {
     pub(crate) id: RequestId,
-    /// Distinguishes a retry from a different request with the same id.
+    /// A hash of what this attempt writes.
     pub(crate) fingerprint: u64,
+    /// Distinguishes a retry from a different request with the same id. Except in an update, it is the fingerprint.
+    pub(crate) identity: u64,
     /// Whether the client may have sent the write before, at a known time or not.
     pub(crate) may_be_retry: bool,
     retry_of_ms_ago: Option<u64>,
@@ -33,9 +38,11 @@ pub(crate) enum Found {
 impl Attempt {
     pub(crate) fn new(request: &Request, id: RequestId, fingerprint: u64) -> Attempt {
         let retry_of_ms_ago = request.retry_of_ms_ago;
+        let is_update = matches!(request.operation, Operation::Put { merge, .. } if merge.update.is_some());
         Attempt {
             id,
             fingerprint,
+            identity: if is_update { UPDATE_IDENTITY } else { fingerprint },
             may_be_retry: request.may_be_retry || retry_of_ms_ago.is_some(),
             retry_of_ms_ago,
         }
@@ -43,7 +50,7 @@ impl Attempt {
 
     /// Returns the mark that is stored with the write.
     pub(crate) fn mark(&self) -> RequestMark {
-        RequestMark::new(self.id, self.fingerprint)
+        RequestMark::new(self.id, self.identity)
     }
 
     /// Returns whether the client says that it has sent the write before.

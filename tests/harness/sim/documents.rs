@@ -263,7 +263,7 @@ impl World {
             if !is_stub {
                 plan.base = memory.base.filter(|_| rng.chance(WITH_BASE_PERMILLE));
                 let refuse_overlap = rng.chance(REFUSE_OVERLAP_PERMILLE);
-                plan.merge = MergeOptions { can_send_base: true, refuse_overlap, patch: None };
+                plan.merge = MergeOptions { can_send_base: true, refuse_overlap, ..MergeOptions::default() };
             }
         } else {
             (plan.what, plan.siblings) = (What::Get, false);

@@ -2,7 +2,7 @@
 
 use crate::model::plugin::{MergeReport, PatchFormat};
 
-/// How a put is merged. Other keyspaces ignore these options, and refuse a patch.
+/// How a put is merged. Other keyspaces ignore these options, and refuse a patch or a rerun.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MergeOptions {
     /// The client can repeat the put with its base, so it may fail with `BaseNeeded`.
@@ -12,6 +12,17 @@ pub struct MergeOptions {
     /// Set if the put's value is a patch. With `Basis::Unsaid`, it edits the current value. Without a time to live,
     /// the document keeps its expiry.
     pub patch: Option<PatchFormat>,
+    /// Set if the put belongs to an update, which only its request id identifies. Since protocol 10.
+    pub update: Option<UpdateRun>,
+}
+
+/// Which run of an update's function has made a put's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdateRun {
+    /// All attempts so far had this value and context.
+    First,
+    /// The client has read again after an uncertain attempt, so its base may already contain that attempt.
+    Rerun,
 }
 
 /// How a put was merged with other writes.

@@ -26,7 +26,7 @@ pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
 pub use apply::{ANSWER_BYTES_MAX, ApplyOptions, OBSERVED_MAX, QueryAnswer};
 pub use changes::{BackupScope, Changes, ChangesReply, FEED_SEGMENTS_MAX, ResetCause, UnknownSlots};
 pub use items::{Item, LoneValue, LoneValues, Piece};
-pub use merge::{MergeOptions, WriteMerge};
+pub use merge::{MergeOptions, UpdateRun, WriteMerge};
 pub use problem::{Problem, UncertainCause, UnresolvedCause};
 pub use states::{Inspection, KeyExport, OpenConflict};
 pub use watch::{WATCH_WAIT_MS_MAX, Watch, WatchReply};
@@ -311,6 +311,7 @@ impl Operation {
     pub fn protocol(&self) -> Protocol {
         match self {
             Operation::Apply { options, .. } => options.protocol(),
+            Operation::Put { merge, .. } if merge.update.is_some() => Protocol::V10,
             Operation::Watch(Watch { query: Some(_), .. }) => Protocol::V8,
             Operation::Changes(_) | Operation::FeedRead { .. } => Protocol::V8,
             Operation::Watch(_)

@@ -37,7 +37,7 @@ impl EditId {
         EditId::hash(&lineage, fingerprint)
     }
 
-    /// Identifies a patch. Two equal patches are different edits unless they have the same request id.
+    /// Identifies a patch or an update. Two equal ones are different edits unless they have the same request id.
     pub(crate) fn of_patch(request_id: RequestId, fingerprint: u64) -> EditId {
         EditId::hash(&request_id.0, fingerprint)
     }

@@ -2,29 +2,31 @@
 
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::plugin::{MergeReport, PatchFormat, REPORT_PATHS_MAX};
-use crate::model::request::{MergeOptions, WriteMerge};
+use crate::model::request::{MergeOptions, UpdateRun, WriteMerge};
 use bytes::{BufMut, BytesMut};
 
 pub(super) fn put_options(b: &mut BytesMut, options: MergeOptions) {
-    let patch = match options.patch {
-        None => 0,
-        Some(PatchFormat::MergePatch) => 1,
-        Some(PatchFormat::JsonPatch) => 2,
+    let kind = match (options.patch, options.update) {
+        (None, None) => 0,
+        (Some(PatchFormat::MergePatch), _) => 1,
+        (Some(PatchFormat::JsonPatch), _) => 2,
+        (None, Some(UpdateRun::First)) => 3,
+        (None, Some(UpdateRun::Rerun)) => 4,
     };
-    b.put_slice(&[u8::from(options.can_send_base), u8::from(options.refuse_overlap), patch]);
+    b.put_slice(&[u8::from(options.can_send_base), u8::from(options.refuse_overlap), kind]);
 }
 
 pub(super) fn read_options(r: &mut Reader) -> Result<MergeOptions, Malformed> {
-    Ok(MergeOptions {
-        can_send_base: r.flag("merge options")?,
-        refuse_overlap: r.flag("merge options")?,
-        patch: match r.u8("patch format")? {
-            0 => None,
-            1 => Some(PatchFormat::MergePatch),
-            2 => Some(PatchFormat::JsonPatch),
-            _ => return Err(Malformed("patch format")),
-        },
-    })
+    let (can_send_base, refuse_overlap) = (r.flag("merge options")?, r.flag("merge options")?);
+    let (patch, update) = match r.u8("kind of put")? {
+        0 => (None, None),
+        1 => (Some(PatchFormat::MergePatch), None),
+        2 => (Some(PatchFormat::JsonPatch), None),
+        3 => (None, Some(UpdateRun::First)),
+        4 => (None, Some(UpdateRun::Rerun)),
+        _ => return Err(Malformed("kind of put")),
+    };
+    Ok(MergeOptions { can_send_base, refuse_overlap, patch, update })
 }
 
 pub(crate) fn put_report(b: &mut BytesMut, report: &MergeReport) {

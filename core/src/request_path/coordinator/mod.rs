@@ -37,8 +37,8 @@ use crate::model::plugin::{PluginAnswer, World};
 use crate::model::quorum::{Count, Need, Scope};
 use crate::model::recent::ForwardedHere;
 use crate::model::request::{
-    Changes, Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, Want, Watch,
-    WriteId,
+    Changes, Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, UpdateRun,
+    Want, Watch, WriteId,
 };
 use crate::model::target::Target;
 use crate::model::version::Context;
@@ -168,6 +168,10 @@ impl Coordinator {
             if merge.patch.is_some() {
                 let reason = "a patch needs a keyspace that merges at write, such as a new one with the policy json-merge";
                 return Err(Problem::InvalidArgument { field: "keyspace", reason: reason.into() });
+            }
+            if merge.update == Some(UpdateRun::Rerun) {
+                let reason = "a rerun needs a keyspace that merges at write";
+                return Err(Problem::InvalidArgument { field: "update_run", reason: reason.into() });
             }
             *merge = MergeOptions::default();
         }

@@ -108,7 +108,7 @@ pub(super) fn context_of(
             let is_from_patch = context.requires.is_some() && context.parent.is_none();
             if is_from_patch && !(is_patch || is_delete || basis.is_condition()) {
                 // The put would be merged as a new document, and so could remove nothing.
-                let reason = "is from the reply to a patch, which did not show the document; read the key before a put";
+                let reason = "is from the reply to a patch or a repeated update, which did not show the document; read the key before a put";
                 return Err(Problem::InvalidArgument { field: "context", reason: reason.into() });
             }
             Ok(Some(context))

@@ -37,6 +37,8 @@ mod replication;
 #[cfg(test)]
 mod retry_test;
 mod shown_values;
+#[cfg(test)]
+mod updates_test;
 mod write_back;
 
 pub(crate) use issue::DotIssuer;

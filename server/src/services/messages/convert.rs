@@ -10,13 +10,13 @@ use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot};
 use merganser_core::base::key::{self, SortRange};
 use merganser_core::base::uptime::Uptime;
-use merganser_core::model::catalog::{KeyspaceEntry, Policy};
+use merganser_core::model::catalog::{KeyspaceEntry, Policy, Protocol};
 use merganser_core::model::plugin::{MergeReport, PatchFormat};
 use merganser_core::model::request::{
     Acks, ApplyOptions, Basis, Changes, ChangesReply, Counts, GetReply, Item, Level, LoneValues,
     MergeOptions, Operation, OutcomeReply, Piece, Presence, Problem, QueryReply, Request, ResetCause,
-    Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, UnresolvedCause, Want, Watch,
-    WatchReply, WriteEffect, WriteId, WriteReply,
+    Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, UnresolvedCause, UpdateRun, Want,
+    Watch, WatchReply, WriteEffect, WriteId, WriteReply,
 };
 use merganser_core::model::version::{Ballot, Context, Stamp};
 use merganser_core::protocol::event::Durability;
@@ -66,8 +66,23 @@ fn check_unless_removed(unless_removed: bool, context: &Bytes) -> Result<(), Pro
     Ok(())
 }
 
+fn update_run(put: &v1::PutRequest) -> Result<Option<UpdateRun>, Problem> {
+    use v1::put_request::UpdateRun as Wire;
+    let has_context = !put.context.is_empty() || !put.if_unchanged_since.is_empty();
+    let reason = match Wire::try_from(put.update_run) {
+        Ok(Wire::Unspecified) => return Ok(None),
+        Ok(_) if put.request_id.is_empty() || !has_context => "needs a request id and a context",
+        Ok(Wire::First) => return Ok(Some(UpdateRun::First)),
+        Ok(Wire::Rerun) if put.retry_of_ms_ago == 0 => "a rerun needs retry_of_ms_ago",
+        Ok(Wire::Rerun) => return Ok(Some(UpdateRun::Rerun)),
+        Err(_) => "must be UPDATE_RUN_FIRST or UPDATE_RUN_RERUN",
+    };
+    Err(invalid("update_run", reason))
+}
+
 pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
     check_unless_removed(put.unless_removed, &put.context)?;
+    let update = update_run(&put)?;
     let operation = Operation::Put {
         basis: match basis(put.context, put.blind, put.if_unchanged_since, put.if_absent)? {
             Basis::Context(token) if put.unless_removed => Basis::UnlessRemoved(token),
@@ -82,6 +97,7 @@ pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Pro
             can_send_base: put.can_send_base,
             refuse_overlap: put.refuse_overlap,
             patch: None,
+            update,
         },
     };
     let times = (put.timeout_ms, put.until, put.retry_of_ms_ago);
@@ -352,7 +368,9 @@ fn state(presence: Presence) -> i32 {
 
 pub(crate) fn got(reply: GetReply, directory: &Directory) -> v1::GetReply {
     let acks = Some(acks(&reply.acks, directory));
-    v1::GetReply { acks, ..got_of(reply) }
+    let reply = got_of(reply);
+    let accepts_reruns = reply.merges_at_write && directory.finalized.get() >= Protocol::V10;
+    v1::GetReply { acks, accepts_reruns, ..reply }
 }
 
 /// Converts a get reply, leaving out the replicas that answered.
@@ -367,6 +385,7 @@ fn got_of(reply: GetReply) -> v1::GetReply {
         accepts_base: Context::names_value(&reply.context),
         atomic: Context::is_of_atomic_keyspace(&reply.context),
         merges_at_write: Context::is_of_merging_keyspace(&reply.context),
+        accepts_reruns: false,
         context: reply.context,
         resolution: Some(resolution(reply.resolution)),
         acks: None,
@@ -605,6 +624,28 @@ mod tests {
     use super::*;
     use crate::services::request_ids::RequestIds;
     use prost::Message;
+
+    #[test]
+    fn a_rerun_needs_its_first_attempt() {
+        let rerun = v1::PutRequest {
+            update_run: v1::put_request::UpdateRun::Rerun.into(),
+            context: Bytes::from_static(b"read"),
+            request_id: Bytes::from_static(&[1; 16]),
+            retry_of_ms_ago: 1,
+            ..Default::default()
+        };
+        assert!(matches!(update_run(&rerun), Ok(Some(UpdateRun::Rerun))));
+        for incomplete in [
+            v1::PutRequest { context: Bytes::new(), ..rerun.clone() },
+            v1::PutRequest { request_id: Bytes::new(), ..rerun.clone() },
+            v1::PutRequest { retry_of_ms_ago: 0, ..rerun },
+        ] {
+            assert!(matches!(
+                update_run(&incomplete),
+                Err(Problem::InvalidArgument { field: "update_run", .. })
+            ));
+        }
+    }
 
     #[test]
     fn unless_removed_needs_a_context() {

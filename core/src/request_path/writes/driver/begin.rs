@@ -128,8 +128,12 @@ impl Writes {
         };
         let earlier = self.recent.get(recent_id(request_id, &write.target.storage_key));
         match earlier.filter(|_| !mutant!(ctx, RetryGetsNewDot)) {
-            Some(earlier) if earlier.fingerprint() != attempt.fingerprint => {
+            Some(earlier) if earlier.fingerprint() != attempt.identity => {
                 return Err(Problem::RequestIdReused);
+            }
+            // The reply to the running attempt may describe another value.
+            Some(RecentWrite::Writing { .. }) if write.is_rerun() => {
+                return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
             }
             Some(RecentWrite::Writing { op, .. }) => {
                 if let Some(first) = self.writes.get_mut(&op) {
@@ -211,7 +215,7 @@ impl Writes {
     fn register(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, write: Write, kind: FlowKind) {
         let op = ctx.op();
         if let Some(attempt) = write.attempt {
-            let recent = RecentWrite::Writing { op, fingerprint: attempt.fingerprint };
+            let recent = RecentWrite::Writing { op, fingerprint: attempt.identity };
             self.recent.set(
                 recent_id(attempt.id, &write.target.storage_key),
                 recent,

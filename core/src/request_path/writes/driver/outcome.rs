@@ -199,7 +199,7 @@ impl Write {
     fn remember(&self, cluster_view: &ClusterView, recent: &mut Recent, issued: Issued) {
         if let Some(attempt) = self.attempt {
             let Issued { dot, previous, stamp } = issued;
-            let write = RecentWrite::Issued { dot, previous, stamp, fingerprint: attempt.fingerprint };
+            let write = RecentWrite::Issued { dot, previous, stamp, fingerprint: attempt.identity };
             recent.set(
                 recent_id(attempt.id, &self.target.storage_key),
                 write,

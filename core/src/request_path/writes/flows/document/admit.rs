@@ -17,7 +17,12 @@ impl Document {
         has_read: bool,
     ) -> Result<Step, Problem> {
         let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
-        if cx.shared.turns.is_idle(&cx.write.target.storage_key) && cx.write.is_up_to_date(siblings) {
+        // However current a rerun's base is, it may contain an earlier attempt.
+        let is_rerun = cx.write.is_rerun();
+        if !is_rerun
+            && cx.shared.turns.is_idle(&cx.write.target.storage_key)
+            && cx.write.is_up_to_date(siblings)
+        {
             // If the put has to wait for a dot, it is compared again.
             self.stage = Stage::Admitting { has_read };
             return Ok(Step::Commit);
@@ -54,15 +59,21 @@ impl Document {
             || (cx.write.may_be_among_awaited(siblings, &pasts, wall)
                 && !cx.write.is_connected(cx.ctx, cx.cluster_view));
         let work = Work::new(cx.ctx, cx.write, state, wall, must_wait);
-        let may_be_resent = cx.write.is_patch() || !(work.has_seen_all || cx.write.repeats_base());
+        let may_be_resent =
+            cx.write.is_patch() || is_rerun || !(work.has_seen_all || cx.write.repeats_base());
         if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)
             && let Some(issued) = cx.write.earlier_dot(attempt.find_edit(edit, &pasts, wall))?
         {
-            if cx.write.merge_options().refuse_overlap {
+            let options = cx.write.merge_options();
+            if options.refuse_overlap && options.update.is_none() {
                 // Another client made the same change. A retry would have been recognized by its request id.
                 return Err(work.changed(cx.cluster_view, cx.write));
             }
             return Ok(Step::Resend(issued));
+        }
+        if is_rerun && must_wait {
+            // If a missing write is an earlier attempt, this value has the edit twice, and no join could undo that.
+            return Err(Problem::Stale { missing: Vec::new() });
         }
         cx.write.inputs = Some(Box::new(siblings.clone()));
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())
@@ -72,8 +83,9 @@ impl Document {
 /// Returns the read that fetches what this node lacks, if the put needs one. A put that cannot catch up is stored as a
 /// sibling.
 fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
-    // A patch must edit the latest value, and a retry must find its first attempt.
-    if !(is_behind || cx.write.is_patch() || cx.write.is_retry()) {
+    // A patch must edit the latest value, and a retry must find its first attempt. A rerun's client has just read, and
+    // a second read would make it lose every race for a busy field.
+    if !(is_behind || cx.write.is_patch() || (cx.write.is_retry() && !cx.write.is_rerun())) {
         return None;
     }
     let read = Read::of_quorum(cx.write, cx.write.early_deadline(cx.ctx));
@@ -131,7 +143,12 @@ impl Write {
         if !self.is_retry() {
             return false;
         }
-        let read = self.parent().map(|parent| parent.lineage.clone()).unwrap_or_default();
+        // What the client read before its first attempt cannot contain that.
+        let read = self
+            .parent()
+            .filter(|_| !self.is_rerun())
+            .map(|parent| parent.lineage.clone())
+            .unwrap_or_default();
         if !siblings.awaited().within(&read.dots) {
             return true;
         }

@@ -19,7 +19,7 @@ use crate::base::id::Millis;
 use crate::base::mutant::mutant;
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
-use crate::model::request::{MergeOptions, Operation, Problem, Request, WriteMerge};
+use crate::model::request::{MergeOptions, Operation, Problem, Request, UpdateRun, WriteMerge};
 use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown};
 use crate::request_path::writes::RETRY_AFTER_MS;
 use crate::runtime::plugin_calls::count_report;
@@ -75,7 +75,7 @@ impl Document {
         match (std::mem::replace(&mut self.stage, Stage::Ready), input) {
             (Stage::Admitting { has_read }, Input::Loaded(state)) => self.admit(cx, state, has_read),
             // If the plugin works, more siblings would only make each merge slower.
-            (_, Input::TurnMissed { is_busy }) if is_busy || cx.write.is_patch() => {
+            (_, Input::TurnMissed { is_busy }) if is_busy || cx.write.is_patch() || cx.write.is_rerun() => {
                 cx.ctx.counters.shed += 1;
                 Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS })
             }
@@ -196,7 +196,8 @@ impl Document {
             ctx.counters.merge_duplicates += 1;
             write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
         }
-        if write.is_patch() {
+        // The client has no value to go on from. That of a duplicate rerun was not applied, and may have its edit twice.
+        if write.is_patch() || (write.is_rerun() && write.earlier.is_some()) {
             (*seen, *parent, *requires) = (DotSet::new(), None, Some(issued.dot));
             return;
         }
@@ -232,8 +233,8 @@ impl Document {
 /// Returns the put's edit id. A patch has none if it cannot be resent, because its client gave no request id.
 fn edit_id(cx: &FlowContext) -> Option<EditId> {
     let attempt = cx.write.attempt?;
-    if cx.write.is_patch() {
-        return (!attempt.id.is_assigned()).then(|| EditId::of_patch(attempt.id, attempt.fingerprint));
+    if cx.write.is_patch() || cx.write.merge_options().update.is_some() {
+        return (!attempt.id.is_assigned()).then(|| EditId::of_patch(attempt.id, attempt.identity));
     }
     let fingerprint = if !mutant!(cx.ctx, SameBaseIsResend) { attempt.fingerprint } else { 0 };
     Some(EditId::of_put(cx.write.parent(), fingerprint))
@@ -247,6 +248,11 @@ fn step_deadline(cx: &FlowContext) -> Millis {
 impl Write {
     fn parent(&self) -> Option<&Parent> {
         self.stored_context()?.parent.as_deref()
+    }
+
+    /// Returns whether this is an update whose function has run again after an uncertain attempt.
+    pub(in crate::request_path::writes) fn is_rerun(&self) -> bool {
+        self.merge_options().update == Some(UpdateRun::Rerun)
     }
 
     fn merge_options(&self) -> MergeOptions {
