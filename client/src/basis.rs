@@ -60,6 +60,8 @@ impl Basis<'_> {
 /// Returns the context that a write replaces, if any. The context in the write's reply covers it.
 pub(crate) fn basis_of(request: &Request) -> Vec<Bytes> {
     let (context, unchanged_since) = match request {
+        // The reply to a duplicate rerun covers only the earlier attempt.
+        Request::Put(put) if put.update_run() == v1::put_request::UpdateRun::Rerun => return Vec::new(),
         Request::Put(put) => (&put.context, &put.if_unchanged_since),
         Request::Delete(delete) => (&delete.context, &delete.if_unchanged_since),
         Request::Apply(_)

@@ -251,10 +251,6 @@ impl Client {
             {
                 drop_condition(put);
             }
-            if was_maybe_applied && let Request::Put(put) = &mut request {
-                // The put could overlap with its own earlier attempt.
-                put.refuse_overlap = false;
-            }
             async move {
                 let outcome = link.call(request, limit, self.traceparent()).await;
                 if outcome.as_ref().is_err_and(|error| !retry::has_unknown_effect(error)) {

@@ -249,6 +249,7 @@ pub struct Entry {
     pub(crate) acks: v1::Acks,
     pub(crate) report: Option<Box<v1::MergeReport>>,
     pub(crate) merges_at_write: bool,
+    pub(crate) accepts_reruns: bool,
     pub(crate) is_atomic: bool,
     /// The last write, if it was uncertain or dropped, and its value (`None` for a delete).
     pub(crate) uncertain: Option<(Uncertain, Option<Bytes>)>,

@@ -179,6 +179,7 @@ impl WriteAttempts {
                 Error::Uncertain(Box::new(Uncertain { is_forgotten: true, cause: last.cause, ..earlier }))
             }
             (Some(mut facts), last) => {
+                facts.is_changed = matches!(last, Error::Changed { .. });
                 if !matches!(last, Error::Uncertain(_)) {
                     facts.cause = format!("{}; a later attempt failed: {}", facts.cause, last.what());
                 }
@@ -197,6 +198,7 @@ pub(crate) fn uncertain_without_details(cause: String) -> Uncertain {
         cause,
         is_forgotten: false,
         is_unacknowledged: false,
+        is_changed: false,
         context,
         pending: None,
     }

@@ -22,6 +22,8 @@ pub struct Uncertain {
     pub is_forgotten: bool,
     /// Whether a node has answered that too few replicas acknowledged in time.
     pub(crate) is_unacknowledged: bool,
+    /// Whether the last attempt failed with `Changed`.
+    pub(crate) is_changed: bool,
     /// A context that covers the write. Empty if no coordinator reported one.
     pub(crate) context: Context,
     /// The write, for retrying. `None` in an error that was only decoded from a reply.

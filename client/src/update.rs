@@ -11,7 +11,7 @@ use crate::{
     uncertain::{PendingWrite, Uncertain, WriteRequest},
 };
 use bytes::Bytes;
-use merganser_proto::v1::{self, pipeline_request::Request};
+use merganser_proto::v1::{self, pipeline_request::Request, put_request::UpdateRun};
 use rand::Rng as _;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -60,6 +60,9 @@ impl Keyspace {
     /// merges at write, that happens only if both changed the same part of the value; see also
     /// [`Keyspace::with_conditional_updates`]. After 100 rounds this fails with [`Error::Changed`]; the timeout
     /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is exact only in an atomic keyspace.
+    ///
+    /// Once a put has had an unknown effect, any failure is [`Error::Uncertain`], even one of `change`. If the result
+    /// is a duplicate, the value of an earlier call of `change` may have been applied, so read before the next put.
     pub async fn update<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -75,9 +78,26 @@ impl Keyspace {
         &self,
         key: &[u8],
         updated: Updated,
-        mut decide: impl FnMut(&Entry) -> Result<Round, E>,
+        decide: impl FnMut(&Entry) -> Result<Round, E>,
     ) -> Result<Written, E> {
         self.refuse_request_id("an update")?;
+        let mut earlier = None;
+        let result = self.run_rounds(key, updated, decide, &mut earlier).await;
+        match (result, earlier) {
+            // Any other error would say that the update has had no effect.
+            (Err(_), Some(earlier)) => Err(Error::Uncertain(earlier).into()),
+            (result, _) => result,
+        }
+    }
+
+    /// Keeps in `earlier` the edit that may have been applied, if there is one.
+    async fn run_rounds<E: From<Error>>(
+        &self,
+        key: &[u8],
+        updated: Updated,
+        mut decide: impl FnMut(&Entry) -> Result<Round, E>,
+        earlier: &mut Option<Box<Uncertain>>,
+    ) -> Result<Written, E> {
         for number in 1..=ROUNDS_MAX {
             let began = Instant::now();
             let mut entry = self.get(key).await?;
@@ -89,7 +109,14 @@ impl Keyspace {
                 entry.keyspace = entry.keyspace().with_optional_conditions().to_ref();
             }
             match round {
-                Round::Edit(value) => match entry.put_edit(value).await {
+                Round::Edit(value) => match entry.put_edit(value, earlier.as_deref()).await {
+                    Err(Error::Uncertain(facts)) => {
+                        let may_rerun = facts.is_changed && entry.accepts_reruns;
+                        *earlier = Some(facts.clone());
+                        if !may_rerun {
+                            return Err(Error::Uncertain(facts).into());
+                        }
+                    }
                     Err(Error::Changed { .. }) if number < ROUNDS_MAX => {}
                     written => return Ok(written?),
                 },
@@ -219,16 +246,26 @@ impl Entry {
     }
 
     /// Sends the put of an update. Overlaps are defined only against a base, so a missing key or one with
-    /// siblings gets a condition instead.
-    async fn put_edit(&mut self, value: Bytes) -> Result<Written, Error> {
+    /// siblings gets a condition instead. After an `earlier` uncertain put, this is another attempt of that request.
+    async fn put_edit(&mut self, value: Bytes, earlier: Option<&Uncertain>) -> Result<Written, Error> {
         let keyspace = self.keyspace();
-        match keyspace.conditional_updates() {
+        let (basis, refuse_overlap) = match keyspace.conditional_updates() {
             None if self.merges_at_write && self.context.base().is_some() => {
-                keyspace.put_unless_overlapping(&self.key, value, &self.context).await
+                (Basis::Context(&self.context), true)
             }
-            None | Some(true) => self.put_if_unchanged(value).await,
-            Some(false) => self.put(value).await,
+            None | Some(true) => (Basis::Unchanged(&self.context), false),
+            Some(false) => return self.put(value).await,
+        };
+        let mut put = v1::PutRequest { refuse_overlap, ..keyspace.put_request(&self.key, value, basis)? };
+        let pending = earlier.and_then(|earlier| earlier.pending.as_ref());
+        if let Some((_, id)) = pending.and_then(|pending| pending.request.key_and_id()) {
+            put.request_id.clone_from(id);
+            put.set_update_run(UpdateRun::Rerun);
+        } else if self.accepts_reruns {
+            put.set_update_run(UpdateRun::First);
         }
+        let first_sent = pending.map(|pending| pending.first_sent);
+        keyspace.send_write(&WriteRequest::Plain(Request::Put(put)), first_sent).await
     }
 
     pub(crate) fn values(&self) -> Vec<Bytes> {

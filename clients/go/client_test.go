@@ -32,6 +32,7 @@ type fakeNode struct {
 	onGet  func(key string)
 
 	readRevision, putRevision []byte
+	merges                    bool
 }
 
 func (n *fakeNode) Now(context.Context, *pb.NowRequest) (*pb.NowReply, error) {
@@ -46,6 +47,7 @@ func (n *fakeNode) Get(_ context.Context, get *pb.GetRequest) (*pb.GetReply, err
 		State: pb.State_STATE_FOUND, Siblings: []*pb.Sibling{{Content: &pb.Sibling_Value{Value: n.value}}},
 		Context: []byte("read"), Resolution: &pb.Resolution{Kind: pb.Resolution_KIND_RESOLVED},
 		AcceptsBase: true, HeedsAtLeast: true, Revision: n.readRevision,
+		MergesAtWrite: n.merges, AcceptsReruns: n.merges,
 	}, nil
 }
 

@@ -34,6 +34,7 @@ type Entry struct {
 	found         bool
 	base          []byte
 	mergesAtWrite bool
+	acceptsReruns bool
 	atomic        bool
 	uncertain     *UncertainError // the last write, until it is confirmed
 	turns         *limiter
@@ -45,7 +46,7 @@ func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 		Key: key, Siblings: reply.GetSiblings(), Context: reply.GetContext(), Resolution: reply.GetResolution(),
 		Acks: reply.GetAcks(), keyspace: k, found: reply.GetState() == pb.State_STATE_FOUND,
 		Revision: toRevision(reply.GetRevision()), mergesAtWrite: reply.GetMergesAtWrite(),
-		turns: newLimiter(1), mutex: new(sync.Mutex),
+		turns: newLimiter(1), mutex: new(sync.Mutex), acceptsReruns: reply.GetAcceptsReruns(),
 		atomic: reply.GetAtomic() || hasAtomicFlag(reply.GetContext()),
 	}
 	if e.found && len(e.Siblings) == 0 {

@@ -31,6 +31,9 @@ type updateRound struct {
 // [ErrChanged]. The client's timeout applies to each request, and the deadline of ctx to all together. Like
 // [IfUnchanged], it is exact only in an atomic keyspace.
 //
+// Once a put has had an unknown effect, any failure is an [UncertainError], even one of change. If the result is a
+// duplicate, the value of an earlier call of change may have been applied, so read before the next put.
+//
 // The value keeps its expiry and its content type, unless the handle sets them.
 func (k *Keyspace) Update(ctx context.Context, key string, change func(values [][]byte) ([]byte, error)) (*Written, error) {
 	return k.update(ctx, key, "", func(entry *Entry) (updateRound, error) {
@@ -39,11 +42,18 @@ func (k *Keyspace) Update(ctx context.Context, key string, change func(values []
 	})
 }
 
-func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, decide func(*Entry) (updateRound, error)) (*Written, error) {
+func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, decide func(*Entry) (updateRound, error)) (_ *Written, failure error) {
 	if err := k.refuseRequestID("an update"); err != nil {
 		return nil, err
 	}
-	var failure error
+	var earlier *UncertainError // the edit that may have been applied
+	defer func() {
+		// Any other error would say that the update has had no effect.
+		if failure != nil && earlier != nil && !errors.Is(failure, earlier) {
+			earlier.err.Message += "; a later round failed: " + failure.Error()
+			failure = earlier
+		}
+	}()
 	for number := 1; number <= maxUpdateRounds; number++ {
 		began := time.Now()
 		entry, err := k.Get(ctx, key)
@@ -69,8 +79,17 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 				return nil, err
 			}
 		} else {
-			written, err := entry.put(ctx, next.value, entry.basisOfEdit().WithBase(entry.base))
-			if !errors.Is(err, ErrChanged) {
+			basis := entry.basisOfEdit().WithBase(entry.base)
+			if earlier != nil {
+				basis.rerunOf = earlier.write
+			}
+			written, err := entry.put(ctx, next.value, basis)
+			if uncertain, ok := errors.AsType[*UncertainError](err); ok {
+				earlier = uncertain
+				if last := uncertain.err.last; !basis.mayRerun || last == nil || last.Code != ErrChanged {
+					return nil, err
+				}
+			} else if !errors.Is(err, ErrChanged) {
 				return written, err
 			}
 			failure = err
@@ -89,9 +108,11 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 func (e *Entry) basisOfEdit() Basis {
 	switch conditional := e.keyspace.conditionalUpdates; {
 	case conditional == nil && e.mergesAtWrite && e.base != nil:
-		return Basis{context: e.Context, refuseOverlap: true}
+		return Basis{context: e.Context, refuseOverlap: true, mayRerun: e.acceptsReruns}
 	case conditional == nil || *conditional:
-		return IfUnchanged(e.Context)
+		basis := IfUnchanged(e.Context)
+		basis.mayRerun = e.acceptsReruns
+		return basis
 	default:
 		return Replacing(e.Context)
 	}

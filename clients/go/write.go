@@ -31,6 +31,8 @@ type Basis struct {
 	base                    []byte
 	baseOnDemand            bool // whether nodes ask for a base that they lack
 	refuseOverlap           bool
+	mayRerun                bool   // whether it is for an update that can edit again after an uncertain attempt
+	rerunOf                 *write // that attempt, if there was one
 }
 
 // Replacing replaces the versions that a causal context covers. Concurrent versions stay as siblings. An empty
@@ -119,6 +121,13 @@ func (k *Keyspace) newPut(key string, value []byte, basis Basis) *write {
 		put.Base = nil
 	}
 	put.CanSendBase, put.RefuseOverlap = basis.baseOnDemand && put.Base != nil, basis.refuseOverlap
+	if earlier := basis.rerunOf; earlier != nil {
+		// The reply to a duplicate covers only the earlier attempt, so a session must keep what it has read.
+		w.id, w.firstSent, w.replaced = earlier.id, earlier.firstSent, nil
+		put.RequestId, put.UpdateRun = earlier.id, pb.PutRequest_UPDATE_RUN_RERUN
+	} else if basis.mayRerun {
+		put.UpdateRun = pb.PutRequest_UPDATE_RUN_FIRST
+	}
 	w.message = put
 	return w
 }
@@ -195,9 +204,6 @@ func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
 	switch message := w.message.(type) {
 	case *pb.PutRequest:
 		w.reply, err = pipelined(a, a.node.kv.Put, message, (*pb.PipelineReply).GetWrite)
-		if err != nil && err.unknownEffect {
-			message.RefuseOverlap = false // A retry could overlap with this attempt.
-		}
 		if err != nil && err.Code == ErrNotEnoughReplicas && w.keyspace.mayDropCondition {
 			if w.lackedReplicas++; w.lackedReplicas == conditionAttempts {
 				dropCondition(message)

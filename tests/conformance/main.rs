@@ -123,6 +123,8 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         merges::updates_choose_their_check,
         merges::a_document_stays_writable,
         merges::an_uncertain_edit_runs_once,
+        merges::a_rerun_continues_its_request,
+        merges::a_failed_rerun_is_uncertain,
         merges::a_resolution_precedes_the_edit,
         merges::a_patch_is_retried,
         merges::batch_items_carry_bases_and_ids,

@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use merganser_proto::v1;
+use merganser_proto::v1::{self, put_request::UpdateRun};
 use serde_json::{Value, json};
 
 const BASE: &str = r#"{"n":1}"#;
@@ -87,6 +87,7 @@ pub(crate) async fn updates_choose_their_check(driver: &mut Driver, script: &Scr
     Ok(())
 }
 
+/// A cluster before protocol 10 would take a rerun for another write.
 pub(crate) async fn an_uncertain_edit_runs_once(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({"attempts_max": 3})).await?;
     script.answer(
@@ -95,9 +96,53 @@ pub(crate) async fn an_uncertain_edit_runs_once(driver: &mut Driver, script: &Sc
     same!(driver.code(increment()).await?, "uncertain");
     driver.ok(json!({"op": "retry"})).await?;
     let [_, puts @ ..] = script.exactly::<5>()?;
-    for (put, refuse_overlap) in puts.iter().zip([true, true, false, false]) {
-        same!(put.put()?.refuse_overlap, refuse_overlap);
+    for put in &puts {
+        same!((put.put()?.refuse_overlap, put.put()?.update_run()), (true, UpdateRun::Unspecified));
         same!(put.put()?.request_id, puts[0].put()?.request_id);
+    }
+    Ok(())
+}
+
+/// Like [`document`], in a cluster that accepts reruns.
+fn rerunnable(values: &[&'static str]) -> Answer {
+    let Answer::Get(reply) = document(values) else { unreachable!("a document is read with a get") };
+    Answer::Get(v1::GetReply { accepts_reruns: true, ..reply })
+}
+
+pub(crate) async fn a_rerun_continues_its_request(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    for values in [vec![BASE], vec![]] {
+        script.answer([
+            rerunnable(&values),
+            Answer::failure("lost_reply"),
+            Answer::failure("changed"),
+            rerunnable(&[r#"{"n":5}"#]),
+            Answer::failure("changed"),
+            rerunnable(&[r#"{"n":7}"#]),
+        ]);
+        driver.ok(increment()).await?;
+        let [_, first, retry, _, second, _, third] = script.exactly()?;
+        for put in [first.put()?, retry.put()?] {
+            same!((put.refuse_overlap, put.update_run()), (!values.is_empty(), UpdateRun::First));
+        }
+        for put in [second.put()?, third.put()?] {
+            same!((put.refuse_overlap, put.update_run()), (true, UpdateRun::Rerun));
+            same!(put.request_id, first.put()?.request_id);
+            ensure!(put.retry_of_ms_ago >= retry.put()?.retry_of_ms_ago, "the rerun is not marked");
+        }
+        same!(third.put()?.value, r#"{"n":8}"#);
+    }
+    Ok(())
+}
+
+pub(crate) async fn a_failed_rerun_is_uncertain(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    for read in [rerunnable(&[BASE, "{}"]), rerunnable(&["not JSON"])] {
+        script.answer([rerunnable(&[BASE]), Answer::failure("lost_reply"), Answer::failure("changed"), read]);
+        same!(driver.code(increment()).await?, "uncertain");
+        driver.ok(json!({"op": "retry"})).await?;
+        let [_, first, _, _, last] = script.exactly()?;
+        same!(last.put()?.request_id, first.put()?.request_id);
     }
     Ok(())
 }

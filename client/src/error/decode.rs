@@ -77,6 +77,7 @@ impl Error {
                     cause: problem.message,
                     is_forgotten,
                     is_unacknowledged,
+                    is_changed: false,
                     context: Context::from_bytes(d.context),
                     pending: None,
                 }))

@@ -142,6 +142,7 @@ impl Keyspace {
             resolution: Resolution::from_wire(reply.resolution),
             acks: reply.acks.unwrap_or_default(),
             merges_at_write: reply.merges_at_write,
+            accepts_reruns: reply.accepts_reruns,
             is_atomic,
             uncertain: None,
         })

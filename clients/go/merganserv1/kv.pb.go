@@ -304,6 +304,59 @@ func (Resolution_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{9, 0}
 }
 
+type PutRequest_UpdateRun int32
+
+const (
+	PutRequest_UPDATE_RUN_UNSPECIFIED PutRequest_UpdateRun = 0
+	// All attempts with this request id have had this value and context.
+	PutRequest_UPDATE_RUN_FIRST PutRequest_UpdateRun = 1
+	// An attempt was uncertain, its retry failed with `Changed`, and the client has read and edited again. Needs
+	// `retry_of_ms_ago`, counted from the first attempt. If the reply says `duplicate`, this value may not be
+	// the one that was applied, so read the key before the next put.
+	PutRequest_UPDATE_RUN_RERUN PutRequest_UpdateRun = 2
+)
+
+// Enum value maps for PutRequest_UpdateRun.
+var (
+	PutRequest_UpdateRun_name = map[int32]string{
+		0: "UPDATE_RUN_UNSPECIFIED",
+		1: "UPDATE_RUN_FIRST",
+		2: "UPDATE_RUN_RERUN",
+	}
+	PutRequest_UpdateRun_value = map[string]int32{
+		"UPDATE_RUN_UNSPECIFIED": 0,
+		"UPDATE_RUN_FIRST":       1,
+		"UPDATE_RUN_RERUN":       2,
+	}
+)
+
+func (x PutRequest_UpdateRun) Enum() *PutRequest_UpdateRun {
+	p := new(PutRequest_UpdateRun)
+	*p = x
+	return p
+}
+
+func (x PutRequest_UpdateRun) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PutRequest_UpdateRun) Descriptor() protoreflect.EnumDescriptor {
+	return file_merganser_v1_kv_proto_enumTypes[5].Descriptor()
+}
+
+func (PutRequest_UpdateRun) Type() protoreflect.EnumType {
+	return &file_merganser_v1_kv_proto_enumTypes[5]
+}
+
+func (x PutRequest_UpdateRun) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PutRequest_UpdateRun.Descriptor instead.
+func (PutRequest_UpdateRun) EnumDescriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{15, 0}
+}
+
 type PatchRequest_Format int32
 
 const (
@@ -339,11 +392,11 @@ func (x PatchRequest_Format) String() string {
 }
 
 func (PatchRequest_Format) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[5].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[6].Descriptor()
 }
 
 func (PatchRequest_Format) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[5]
+	return &file_merganser_v1_kv_proto_enumTypes[6]
 }
 
 func (x PatchRequest_Format) Number() protoreflect.EnumNumber {
@@ -396,11 +449,11 @@ func (x ScanRequest_Show) String() string {
 }
 
 func (ScanRequest_Show) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[6].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[7].Descriptor()
 }
 
 func (ScanRequest_Show) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[6]
+	return &file_merganser_v1_kv_proto_enumTypes[7]
 }
 
 func (x ScanRequest_Show) Number() protoreflect.EnumNumber {
@@ -449,11 +502,11 @@ func (x OutcomeReply_Effect) String() string {
 }
 
 func (OutcomeReply_Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[7].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[8].Descriptor()
 }
 
 func (OutcomeReply_Effect) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[7]
+	return &file_merganser_v1_kv_proto_enumTypes[8]
 }
 
 func (x OutcomeReply_Effect) Number() protoreflect.EnumNumber {
@@ -501,11 +554,11 @@ func (x Problem_Effect) String() string {
 }
 
 func (Problem_Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[8].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[9].Descriptor()
 }
 
 func (Problem_Effect) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[8]
+	return &file_merganser_v1_kv_proto_enumTypes[9]
 }
 
 func (x Problem_Effect) Number() protoreflect.EnumNumber {
@@ -557,11 +610,11 @@ func (x Problem_Retry) String() string {
 }
 
 func (Problem_Retry) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[9].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[10].Descriptor()
 }
 
 func (Problem_Retry) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[9]
+	return &file_merganser_v1_kv_proto_enumTypes[10]
 }
 
 func (x Problem_Retry) Number() protoreflect.EnumNumber {
@@ -609,11 +662,11 @@ func (x Uncertain_Cause) String() string {
 }
 
 func (Uncertain_Cause) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[10].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[11].Descriptor()
 }
 
 func (Uncertain_Cause) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[10]
+	return &file_merganser_v1_kv_proto_enumTypes[11]
 }
 
 func (x Uncertain_Cause) Number() protoreflect.EnumNumber {
@@ -665,11 +718,11 @@ func (x InvalidContext_Reason) String() string {
 }
 
 func (InvalidContext_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[11].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[12].Descriptor()
 }
 
 func (InvalidContext_Reason) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[11]
+	return &file_merganser_v1_kv_proto_enumTypes[12]
 }
 
 func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
@@ -721,11 +774,11 @@ func (x Unresolved_Cause) String() string {
 }
 
 func (Unresolved_Cause) Descriptor() protoreflect.EnumDescriptor {
-	return file_merganser_v1_kv_proto_enumTypes[12].Descriptor()
+	return file_merganser_v1_kv_proto_enumTypes[13].Descriptor()
 }
 
 func (Unresolved_Cause) Type() protoreflect.EnumType {
-	return &file_merganser_v1_kv_proto_enumTypes[12]
+	return &file_merganser_v1_kv_proto_enumTypes[13]
 }
 
 func (x Unresolved_Cause) Number() protoreflect.EnumNumber {
@@ -1728,7 +1781,10 @@ type GetReply struct {
 	// In an atomic keyspace, the revision of the write that stored the value. Empty if there is no value.
 	Revision []byte `protobuf:"bytes,9,opt,name=revision,proto3" json:"revision,omitempty"`
 	// True if the keyspace is atomic, so that every context is a condition. Nodes before release 0.1.4 never set it.
-	Atomic        bool `protobuf:"varint,10,opt,name=atomic,proto3" json:"atomic,omitempty"`
+	Atomic bool `protobuf:"varint,10,opt,name=atomic,proto3" json:"atomic,omitempty"`
+	// True if a put with this context may set `PutRequest.update_run`. That needs a keyspace that merges at write,
+	// and protocol 10. Scans and watches never set it.
+	AcceptsReruns bool `protobuf:"varint,11,opt,name=accepts_reruns,json=acceptsReruns,proto3" json:"accepts_reruns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1829,6 +1885,13 @@ func (x *GetReply) GetRevision() []byte {
 func (x *GetReply) GetAtomic() bool {
 	if x != nil {
 		return x.Atomic
+	}
+	return false
+}
+
+func (x *GetReply) GetAcceptsReruns() bool {
+	if x != nil {
+		return x.AcceptsReruns
 	}
 	return false
 }
@@ -2001,6 +2064,9 @@ type PutRequest struct {
 	MayBeRetry bool `protobuf:"varint,20,opt,name=may_be_retry,json=mayBeRetry,proto3" json:"may_be_retry,omitempty"`
 	// Only for lattice keyspaces; see `ApplyRequest.unless_removed`. Such a put reads first, like an operation.
 	UnlessRemoved bool `protobuf:"varint,21,opt,name=unless_removed,json=unlessRemoved,proto3" json:"unless_removed,omitempty"`
+	// Makes the put part of a read-modify-write that only `request_id` identifies. One of its attempts takes effect,
+	// although their values differ. Needs the context of a get that set `accepts_reruns`.
+	UpdateRun     PutRequest_UpdateRun `protobuf:"varint,22,opt,name=update_run,json=updateRun,proto3,enum=merganser.v1.PutRequest_UpdateRun" json:"update_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2180,6 +2246,13 @@ func (x *PutRequest) GetUnlessRemoved() bool {
 		return x.UnlessRemoved
 	}
 	return false
+}
+
+func (x *PutRequest) GetUpdateRun() PutRequest_UpdateRun {
+	if x != nil {
+		return x.UpdateRun
+	}
+	return PutRequest_UPDATE_RUN_UNSPECIFIED
 }
 
 // Fails with `InvalidValue` if the patch is malformed, does not fit the document, or has a `test` that fails,
@@ -7078,7 +7151,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x04thin\x18\x05 \x01(\v2\x12.merganser.v1.ThinR\x04thin\"6\n" +
 	"\x04Thin\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x16\n" +
-	"\x06wanted\x18\x02 \x01(\rR\x06wanted\"\x89\x03\n" +
+	"\x06wanted\x18\x02 \x01(\rR\x06wanted\"\xb0\x03\n" +
 	"\bGetReply\x12)\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x13.merganser.v1.StateR\x05state\x121\n" +
 	"\bsiblings\x18\x02 \x03(\v2\x15.merganser.v1.SiblingR\bsiblings\x12\x18\n" +
@@ -7092,7 +7165,8 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x0fmerges_at_write\x18\b \x01(\bR\rmergesAtWrite\x12\x1a\n" +
 	"\brevision\x18\t \x01(\fR\brevision\x12\x16\n" +
 	"\x06atomic\x18\n" +
-	" \x01(\bR\x06atomic\"\xc4\x01\n" +
+	" \x01(\bR\x06atomic\x12%\n" +
+	"\x0eaccepts_reruns\x18\v \x01(\bR\racceptsReruns\"\xc4\x01\n" +
 	"\bGetFrame\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.merganser.v1.GetReplyH\x00R\x06header\x124\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x1c.merganser.v1.GetFrame.ChunkH\x00R\x05chunk\x1aG\n" +
@@ -7100,7 +7174,7 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04lastB\a\n" +
-	"\x05frame\"\xde\x05\n" +
+	"\x05frame\"\xf6\x06\n" +
 	"\n" +
 	"PutRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -7127,7 +7201,13 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x0erefuse_overlap\x18\x13 \x01(\bR\rrefuseOverlap\x12 \n" +
 	"\fmay_be_retry\x18\x14 \x01(\bR\n" +
 	"mayBeRetry\x12%\n" +
-	"\x0eunless_removed\x18\x15 \x01(\bR\runlessRemovedB\t\n" +
+	"\x0eunless_removed\x18\x15 \x01(\bR\runlessRemoved\x12A\n" +
+	"\n" +
+	"update_run\x18\x16 \x01(\x0e2\".merganser.v1.PutRequest.UpdateRunR\tupdateRun\"S\n" +
+	"\tUpdateRun\x12\x1a\n" +
+	"\x16UPDATE_RUN_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10UPDATE_RUN_FIRST\x10\x01\x12\x14\n" +
+	"\x10UPDATE_RUN_RERUN\x10\x02B\t\n" +
 	"\a_ttl_msB\a\n" +
 	"\x05_baseB\x10\n" +
 	"\x0e_expires_at_ms\"\xe9\x04\n" +
@@ -7596,7 +7676,7 @@ func file_merganser_v1_kv_proto_rawDescGZIP() []byte {
 	return file_merganser_v1_kv_proto_rawDescData
 }
 
-var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
+var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
 var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_merganser_v1_kv_proto_goTypes = []any{
 	(Want)(0),                  // 0: merganser.v1.Want
@@ -7604,233 +7684,235 @@ var file_merganser_v1_kv_proto_goTypes = []any{
 	(Quorum_Level)(0),          // 2: merganser.v1.Quorum.Level
 	(Quorum_Strictness)(0),     // 3: merganser.v1.Quorum.Strictness
 	(Resolution_Kind)(0),       // 4: merganser.v1.Resolution.Kind
-	(PatchRequest_Format)(0),   // 5: merganser.v1.PatchRequest.Format
-	(ScanRequest_Show)(0),      // 6: merganser.v1.ScanRequest.Show
-	(OutcomeReply_Effect)(0),   // 7: merganser.v1.OutcomeReply.Effect
-	(Problem_Effect)(0),        // 8: merganser.v1.Problem.Effect
-	(Problem_Retry)(0),         // 9: merganser.v1.Problem.Retry
-	(Uncertain_Cause)(0),       // 10: merganser.v1.Uncertain.Cause
-	(InvalidContext_Reason)(0), // 11: merganser.v1.InvalidContext.Reason
-	(Unresolved_Cause)(0),      // 12: merganser.v1.Unresolved.Cause
-	(*Moment)(nil),             // 13: merganser.v1.Moment
-	(*NowRequest)(nil),         // 14: merganser.v1.NowRequest
-	(*NowReply)(nil),           // 15: merganser.v1.NowReply
-	(*Quorum)(nil),             // 16: merganser.v1.Quorum
-	(*GetRequest)(nil),         // 17: merganser.v1.GetRequest
-	(*Dot)(nil),                // 18: merganser.v1.Dot
-	(*Stamp)(nil),              // 19: merganser.v1.Stamp
-	(*Sibling)(nil),            // 20: merganser.v1.Sibling
-	(*Receipt)(nil),            // 21: merganser.v1.Receipt
-	(*Resolution)(nil),         // 22: merganser.v1.Resolution
-	(*MergeReport)(nil),        // 23: merganser.v1.MergeReport
-	(*Acks)(nil),               // 24: merganser.v1.Acks
-	(*Thin)(nil),               // 25: merganser.v1.Thin
-	(*GetReply)(nil),           // 26: merganser.v1.GetReply
-	(*GetFrame)(nil),           // 27: merganser.v1.GetFrame
-	(*PutRequest)(nil),         // 28: merganser.v1.PutRequest
-	(*PatchRequest)(nil),       // 29: merganser.v1.PatchRequest
-	(*DeleteRequest)(nil),      // 30: merganser.v1.DeleteRequest
-	(*ApplyRequest)(nil),       // 31: merganser.v1.ApplyRequest
-	(*QueryRequest)(nil),       // 32: merganser.v1.QueryRequest
-	(*QueryReply)(nil),         // 33: merganser.v1.QueryReply
-	(*ScanRequest)(nil),        // 34: merganser.v1.ScanRequest
-	(*ScanReply)(nil),          // 35: merganser.v1.ScanReply
-	(*Counts)(nil),             // 36: merganser.v1.Counts
-	(*ScanItem)(nil),           // 37: merganser.v1.ScanItem
-	(*WatchRequest)(nil),       // 38: merganser.v1.WatchRequest
-	(*WatchReply)(nil),         // 39: merganser.v1.WatchReply
-	(*ItemDelta)(nil),          // 40: merganser.v1.ItemDelta
-	(*ChangesRequest)(nil),     // 41: merganser.v1.ChangesRequest
-	(*ChangesReply)(nil),       // 42: merganser.v1.ChangesReply
-	(*WriteReply)(nil),         // 43: merganser.v1.WriteReply
-	(*QueryAnswer)(nil),        // 44: merganser.v1.QueryAnswer
-	(*WriteMerge)(nil),         // 45: merganser.v1.WriteMerge
-	(*OutcomeRequest)(nil),     // 46: merganser.v1.OutcomeRequest
-	(*OutcomeReply)(nil),       // 47: merganser.v1.OutcomeReply
-	(*BatchGetRequest)(nil),    // 48: merganser.v1.BatchGetRequest
-	(*BatchGetReply)(nil),      // 49: merganser.v1.BatchGetReply
-	(*GetOutcome)(nil),         // 50: merganser.v1.GetOutcome
-	(*BatchWriteRequest)(nil),  // 51: merganser.v1.BatchWriteRequest
-	(*WriteItem)(nil),          // 52: merganser.v1.WriteItem
-	(*BatchWriteReply)(nil),    // 53: merganser.v1.BatchWriteReply
-	(*WriteOutcome)(nil),       // 54: merganser.v1.WriteOutcome
-	(*PipelineRequest)(nil),    // 55: merganser.v1.PipelineRequest
-	(*PipelineReply)(nil),      // 56: merganser.v1.PipelineReply
-	(*Problem)(nil),            // 57: merganser.v1.Problem
-	(*NotEnoughReplicas)(nil),  // 58: merganser.v1.NotEnoughReplicas
-	(*Uncertain)(nil),          // 59: merganser.v1.Uncertain
-	(*RequestIdReused)(nil),    // 60: merganser.v1.RequestIdReused
-	(*MissingRight)(nil),       // 61: merganser.v1.MissingRight
-	(*Conflict)(nil),           // 62: merganser.v1.Conflict
-	(*LimitReached)(nil),       // 63: merganser.v1.LimitReached
-	(*SiblingLimit)(nil),       // 64: merganser.v1.SiblingLimit
-	(*OperandLimit)(nil),       // 65: merganser.v1.OperandLimit
-	(*Stale)(nil),              // 66: merganser.v1.Stale
-	(*Changed)(nil),            // 67: merganser.v1.Changed
-	(*DiskFull)(nil),           // 68: merganser.v1.DiskFull
-	(*NotServing)(nil),         // 69: merganser.v1.NotServing
-	(*TooLarge)(nil),           // 70: merganser.v1.TooLarge
-	(*InvalidValue)(nil),       // 71: merganser.v1.InvalidValue
-	(*ContextRequired)(nil),    // 72: merganser.v1.ContextRequired
-	(*BaseNeeded)(nil),         // 73: merganser.v1.BaseNeeded
-	(*InvalidContext)(nil),     // 74: merganser.v1.InvalidContext
-	(*UnknownKeyspace)(nil),    // 75: merganser.v1.UnknownKeyspace
-	(*Overloaded)(nil),         // 76: merganser.v1.Overloaded
-	(*KeyTooHot)(nil),          // 77: merganser.v1.KeyTooHot
-	(*Late)(nil),               // 78: merganser.v1.Late
-	(*InvalidArgument)(nil),    // 79: merganser.v1.InvalidArgument
-	(*Unresolved)(nil),         // 80: merganser.v1.Unresolved
-	(*ClockSkew)(nil),          // 81: merganser.v1.ClockSkew
-	(*GetFrame_Chunk)(nil),     // 82: merganser.v1.GetFrame.Chunk
-	(Durability)(0),            // 83: merganser.v1.Durability
+	(PutRequest_UpdateRun)(0),  // 5: merganser.v1.PutRequest.UpdateRun
+	(PatchRequest_Format)(0),   // 6: merganser.v1.PatchRequest.Format
+	(ScanRequest_Show)(0),      // 7: merganser.v1.ScanRequest.Show
+	(OutcomeReply_Effect)(0),   // 8: merganser.v1.OutcomeReply.Effect
+	(Problem_Effect)(0),        // 9: merganser.v1.Problem.Effect
+	(Problem_Retry)(0),         // 10: merganser.v1.Problem.Retry
+	(Uncertain_Cause)(0),       // 11: merganser.v1.Uncertain.Cause
+	(InvalidContext_Reason)(0), // 12: merganser.v1.InvalidContext.Reason
+	(Unresolved_Cause)(0),      // 13: merganser.v1.Unresolved.Cause
+	(*Moment)(nil),             // 14: merganser.v1.Moment
+	(*NowRequest)(nil),         // 15: merganser.v1.NowRequest
+	(*NowReply)(nil),           // 16: merganser.v1.NowReply
+	(*Quorum)(nil),             // 17: merganser.v1.Quorum
+	(*GetRequest)(nil),         // 18: merganser.v1.GetRequest
+	(*Dot)(nil),                // 19: merganser.v1.Dot
+	(*Stamp)(nil),              // 20: merganser.v1.Stamp
+	(*Sibling)(nil),            // 21: merganser.v1.Sibling
+	(*Receipt)(nil),            // 22: merganser.v1.Receipt
+	(*Resolution)(nil),         // 23: merganser.v1.Resolution
+	(*MergeReport)(nil),        // 24: merganser.v1.MergeReport
+	(*Acks)(nil),               // 25: merganser.v1.Acks
+	(*Thin)(nil),               // 26: merganser.v1.Thin
+	(*GetReply)(nil),           // 27: merganser.v1.GetReply
+	(*GetFrame)(nil),           // 28: merganser.v1.GetFrame
+	(*PutRequest)(nil),         // 29: merganser.v1.PutRequest
+	(*PatchRequest)(nil),       // 30: merganser.v1.PatchRequest
+	(*DeleteRequest)(nil),      // 31: merganser.v1.DeleteRequest
+	(*ApplyRequest)(nil),       // 32: merganser.v1.ApplyRequest
+	(*QueryRequest)(nil),       // 33: merganser.v1.QueryRequest
+	(*QueryReply)(nil),         // 34: merganser.v1.QueryReply
+	(*ScanRequest)(nil),        // 35: merganser.v1.ScanRequest
+	(*ScanReply)(nil),          // 36: merganser.v1.ScanReply
+	(*Counts)(nil),             // 37: merganser.v1.Counts
+	(*ScanItem)(nil),           // 38: merganser.v1.ScanItem
+	(*WatchRequest)(nil),       // 39: merganser.v1.WatchRequest
+	(*WatchReply)(nil),         // 40: merganser.v1.WatchReply
+	(*ItemDelta)(nil),          // 41: merganser.v1.ItemDelta
+	(*ChangesRequest)(nil),     // 42: merganser.v1.ChangesRequest
+	(*ChangesReply)(nil),       // 43: merganser.v1.ChangesReply
+	(*WriteReply)(nil),         // 44: merganser.v1.WriteReply
+	(*QueryAnswer)(nil),        // 45: merganser.v1.QueryAnswer
+	(*WriteMerge)(nil),         // 46: merganser.v1.WriteMerge
+	(*OutcomeRequest)(nil),     // 47: merganser.v1.OutcomeRequest
+	(*OutcomeReply)(nil),       // 48: merganser.v1.OutcomeReply
+	(*BatchGetRequest)(nil),    // 49: merganser.v1.BatchGetRequest
+	(*BatchGetReply)(nil),      // 50: merganser.v1.BatchGetReply
+	(*GetOutcome)(nil),         // 51: merganser.v1.GetOutcome
+	(*BatchWriteRequest)(nil),  // 52: merganser.v1.BatchWriteRequest
+	(*WriteItem)(nil),          // 53: merganser.v1.WriteItem
+	(*BatchWriteReply)(nil),    // 54: merganser.v1.BatchWriteReply
+	(*WriteOutcome)(nil),       // 55: merganser.v1.WriteOutcome
+	(*PipelineRequest)(nil),    // 56: merganser.v1.PipelineRequest
+	(*PipelineReply)(nil),      // 57: merganser.v1.PipelineReply
+	(*Problem)(nil),            // 58: merganser.v1.Problem
+	(*NotEnoughReplicas)(nil),  // 59: merganser.v1.NotEnoughReplicas
+	(*Uncertain)(nil),          // 60: merganser.v1.Uncertain
+	(*RequestIdReused)(nil),    // 61: merganser.v1.RequestIdReused
+	(*MissingRight)(nil),       // 62: merganser.v1.MissingRight
+	(*Conflict)(nil),           // 63: merganser.v1.Conflict
+	(*LimitReached)(nil),       // 64: merganser.v1.LimitReached
+	(*SiblingLimit)(nil),       // 65: merganser.v1.SiblingLimit
+	(*OperandLimit)(nil),       // 66: merganser.v1.OperandLimit
+	(*Stale)(nil),              // 67: merganser.v1.Stale
+	(*Changed)(nil),            // 68: merganser.v1.Changed
+	(*DiskFull)(nil),           // 69: merganser.v1.DiskFull
+	(*NotServing)(nil),         // 70: merganser.v1.NotServing
+	(*TooLarge)(nil),           // 71: merganser.v1.TooLarge
+	(*InvalidValue)(nil),       // 72: merganser.v1.InvalidValue
+	(*ContextRequired)(nil),    // 73: merganser.v1.ContextRequired
+	(*BaseNeeded)(nil),         // 74: merganser.v1.BaseNeeded
+	(*InvalidContext)(nil),     // 75: merganser.v1.InvalidContext
+	(*UnknownKeyspace)(nil),    // 76: merganser.v1.UnknownKeyspace
+	(*Overloaded)(nil),         // 77: merganser.v1.Overloaded
+	(*KeyTooHot)(nil),          // 78: merganser.v1.KeyTooHot
+	(*Late)(nil),               // 79: merganser.v1.Late
+	(*InvalidArgument)(nil),    // 80: merganser.v1.InvalidArgument
+	(*Unresolved)(nil),         // 81: merganser.v1.Unresolved
+	(*ClockSkew)(nil),          // 82: merganser.v1.ClockSkew
+	(*GetFrame_Chunk)(nil),     // 83: merganser.v1.GetFrame.Chunk
+	(Durability)(0),            // 84: merganser.v1.Durability
 }
 var file_merganser_v1_kv_proto_depIdxs = []int32{
-	13,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
+	14,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
 	2,   // 1: merganser.v1.Quorum.level:type_name -> merganser.v1.Quorum.Level
 	3,   // 2: merganser.v1.Quorum.strictness:type_name -> merganser.v1.Quorum.Strictness
-	16,  // 3: merganser.v1.GetRequest.read:type_name -> merganser.v1.Quorum
+	17,  // 3: merganser.v1.GetRequest.read:type_name -> merganser.v1.Quorum
 	0,   // 4: merganser.v1.GetRequest.want:type_name -> merganser.v1.Want
-	18,  // 5: merganser.v1.Sibling.dots:type_name -> merganser.v1.Dot
-	19,  // 6: merganser.v1.Sibling.stamp:type_name -> merganser.v1.Stamp
-	21,  // 7: merganser.v1.Sibling.receipt:type_name -> merganser.v1.Receipt
-	18,  // 8: merganser.v1.Receipt.merged_from:type_name -> merganser.v1.Dot
+	19,  // 5: merganser.v1.Sibling.dots:type_name -> merganser.v1.Dot
+	20,  // 6: merganser.v1.Sibling.stamp:type_name -> merganser.v1.Stamp
+	22,  // 7: merganser.v1.Sibling.receipt:type_name -> merganser.v1.Receipt
+	19,  // 8: merganser.v1.Receipt.merged_from:type_name -> merganser.v1.Dot
 	4,   // 9: merganser.v1.Resolution.kind:type_name -> merganser.v1.Resolution.Kind
-	23,  // 10: merganser.v1.Resolution.report:type_name -> merganser.v1.MergeReport
-	12,  // 11: merganser.v1.Resolution.cause:type_name -> merganser.v1.Unresolved.Cause
-	25,  // 12: merganser.v1.Acks.thin:type_name -> merganser.v1.Thin
+	24,  // 10: merganser.v1.Resolution.report:type_name -> merganser.v1.MergeReport
+	13,  // 11: merganser.v1.Resolution.cause:type_name -> merganser.v1.Unresolved.Cause
+	26,  // 12: merganser.v1.Acks.thin:type_name -> merganser.v1.Thin
 	1,   // 13: merganser.v1.GetReply.state:type_name -> merganser.v1.State
-	20,  // 14: merganser.v1.GetReply.siblings:type_name -> merganser.v1.Sibling
-	22,  // 15: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
-	24,  // 16: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
-	26,  // 17: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
-	82,  // 18: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
-	16,  // 19: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
-	13,  // 20: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
-	5,   // 21: merganser.v1.PatchRequest.format:type_name -> merganser.v1.PatchRequest.Format
-	16,  // 22: merganser.v1.PatchRequest.write:type_name -> merganser.v1.Quorum
-	13,  // 23: merganser.v1.PatchRequest.until:type_name -> merganser.v1.Moment
-	16,  // 24: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
-	13,  // 25: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
-	16,  // 26: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
-	13,  // 27: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
-	18,  // 28: merganser.v1.ApplyRequest.observed:type_name -> merganser.v1.Dot
-	16,  // 29: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
-	1,   // 30: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
-	24,  // 31: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
-	22,  // 32: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
-	6,   // 33: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
-	16,  // 34: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
-	37,  // 35: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
-	36,  // 36: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
-	26,  // 37: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
-	57,  // 38: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
-	16,  // 39: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
-	37,  // 40: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
-	40,  // 41: merganser.v1.WatchReply.item_delta:type_name -> merganser.v1.ItemDelta
-	37,  // 42: merganser.v1.ChangesReply.items:type_name -> merganser.v1.ScanItem
-	18,  // 43: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
-	24,  // 44: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
-	83,  // 45: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
-	45,  // 46: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
-	44,  // 47: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
-	1,   // 48: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
-	23,  // 49: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
-	18,  // 50: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
-	16,  // 51: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
-	7,   // 52: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
-	18,  // 53: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
-	24,  // 54: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
-	17,  // 55: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
-	50,  // 56: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
-	26,  // 57: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
-	57,  // 58: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
-	52,  // 59: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
-	28,  // 60: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
-	30,  // 61: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
-	31,  // 62: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
-	54,  // 63: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
-	43,  // 64: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
-	57,  // 65: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
-	17,  // 66: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
-	28,  // 67: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
-	30,  // 68: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
-	31,  // 69: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
-	32,  // 70: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
-	34,  // 71: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
-	46,  // 72: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
-	26,  // 73: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
-	43,  // 74: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
-	33,  // 75: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
-	57,  // 76: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
-	35,  // 77: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
-	47,  // 78: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
-	58,  // 79: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
-	59,  // 80: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
-	64,  // 81: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
-	70,  // 82: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
-	71,  // 83: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
-	72,  // 84: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
-	74,  // 85: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
-	75,  // 86: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
-	76,  // 87: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
-	79,  // 88: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
-	80,  // 89: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
-	81,  // 90: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
-	77,  // 91: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
-	78,  // 92: merganser.v1.Problem.late:type_name -> merganser.v1.Late
-	60,  // 93: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
-	65,  // 94: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
-	66,  // 95: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
-	68,  // 96: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
-	69,  // 97: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
-	67,  // 98: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
-	73,  // 99: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
-	62,  // 100: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
-	63,  // 101: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
-	61,  // 102: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
-	8,   // 103: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
-	9,   // 104: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
-	18,  // 105: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
-	24,  // 106: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
-	10,  // 107: merganser.v1.Uncertain.cause:type_name -> merganser.v1.Uncertain.Cause
-	18,  // 108: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
-	11,  // 109: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
-	12,  // 110: merganser.v1.Unresolved.cause:type_name -> merganser.v1.Unresolved.Cause
-	14,  // 111: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
-	17,  // 112: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
-	17,  // 113: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
-	28,  // 114: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
-	29,  // 115: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
-	30,  // 116: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
-	31,  // 117: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
-	32,  // 118: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
-	34,  // 119: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
-	38,  // 120: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
-	41,  // 121: merganser.v1.Kv.Changes:input_type -> merganser.v1.ChangesRequest
-	46,  // 122: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
-	48,  // 123: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
-	51,  // 124: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
-	55,  // 125: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
-	15,  // 126: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
-	26,  // 127: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
-	27,  // 128: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
-	43,  // 129: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
-	43,  // 130: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
-	43,  // 131: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
-	43,  // 132: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
-	33,  // 133: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
-	35,  // 134: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
-	39,  // 135: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
-	42,  // 136: merganser.v1.Kv.Changes:output_type -> merganser.v1.ChangesReply
-	47,  // 137: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
-	49,  // 138: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
-	53,  // 139: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
-	56,  // 140: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
-	126, // [126:141] is the sub-list for method output_type
-	111, // [111:126] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	21,  // 14: merganser.v1.GetReply.siblings:type_name -> merganser.v1.Sibling
+	23,  // 15: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
+	25,  // 16: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
+	27,  // 17: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
+	83,  // 18: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
+	17,  // 19: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
+	14,  // 20: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
+	5,   // 21: merganser.v1.PutRequest.update_run:type_name -> merganser.v1.PutRequest.UpdateRun
+	6,   // 22: merganser.v1.PatchRequest.format:type_name -> merganser.v1.PatchRequest.Format
+	17,  // 23: merganser.v1.PatchRequest.write:type_name -> merganser.v1.Quorum
+	14,  // 24: merganser.v1.PatchRequest.until:type_name -> merganser.v1.Moment
+	17,  // 25: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
+	14,  // 26: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
+	17,  // 27: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
+	14,  // 28: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
+	19,  // 29: merganser.v1.ApplyRequest.observed:type_name -> merganser.v1.Dot
+	17,  // 30: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
+	1,   // 31: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
+	25,  // 32: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
+	23,  // 33: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
+	7,   // 34: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
+	17,  // 35: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
+	38,  // 36: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
+	37,  // 37: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
+	27,  // 38: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
+	58,  // 39: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
+	17,  // 40: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
+	38,  // 41: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
+	41,  // 42: merganser.v1.WatchReply.item_delta:type_name -> merganser.v1.ItemDelta
+	38,  // 43: merganser.v1.ChangesReply.items:type_name -> merganser.v1.ScanItem
+	19,  // 44: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
+	25,  // 45: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
+	84,  // 46: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
+	46,  // 47: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
+	45,  // 48: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
+	1,   // 49: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
+	24,  // 50: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
+	19,  // 51: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
+	17,  // 52: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
+	8,   // 53: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
+	19,  // 54: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
+	25,  // 55: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
+	18,  // 56: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
+	51,  // 57: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
+	27,  // 58: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
+	58,  // 59: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
+	53,  // 60: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
+	29,  // 61: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
+	31,  // 62: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
+	32,  // 63: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
+	55,  // 64: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
+	44,  // 65: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
+	58,  // 66: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
+	18,  // 67: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
+	29,  // 68: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
+	31,  // 69: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
+	32,  // 70: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
+	33,  // 71: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
+	35,  // 72: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
+	47,  // 73: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
+	27,  // 74: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
+	44,  // 75: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
+	34,  // 76: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
+	58,  // 77: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
+	36,  // 78: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
+	48,  // 79: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
+	59,  // 80: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
+	60,  // 81: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
+	65,  // 82: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
+	71,  // 83: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
+	72,  // 84: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
+	73,  // 85: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
+	75,  // 86: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
+	76,  // 87: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
+	77,  // 88: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
+	80,  // 89: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
+	81,  // 90: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
+	82,  // 91: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
+	78,  // 92: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
+	79,  // 93: merganser.v1.Problem.late:type_name -> merganser.v1.Late
+	61,  // 94: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
+	66,  // 95: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
+	67,  // 96: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
+	69,  // 97: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
+	70,  // 98: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
+	68,  // 99: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
+	74,  // 100: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
+	63,  // 101: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
+	64,  // 102: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
+	62,  // 103: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
+	9,   // 104: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
+	10,  // 105: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
+	19,  // 106: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
+	25,  // 107: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
+	11,  // 108: merganser.v1.Uncertain.cause:type_name -> merganser.v1.Uncertain.Cause
+	19,  // 109: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
+	12,  // 110: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
+	13,  // 111: merganser.v1.Unresolved.cause:type_name -> merganser.v1.Unresolved.Cause
+	15,  // 112: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
+	18,  // 113: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
+	18,  // 114: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
+	29,  // 115: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
+	30,  // 116: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
+	31,  // 117: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
+	32,  // 118: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
+	33,  // 119: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
+	35,  // 120: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
+	39,  // 121: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
+	42,  // 122: merganser.v1.Kv.Changes:input_type -> merganser.v1.ChangesRequest
+	47,  // 123: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
+	49,  // 124: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
+	52,  // 125: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
+	56,  // 126: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
+	16,  // 127: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
+	27,  // 128: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
+	28,  // 129: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
+	44,  // 130: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
+	44,  // 131: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
+	44,  // 132: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
+	44,  // 133: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
+	34,  // 134: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
+	36,  // 135: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
+	40,  // 136: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
+	43,  // 137: merganser.v1.Kv.Changes:output_type -> merganser.v1.ChangesReply
+	48,  // 138: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
+	50,  // 139: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
+	54,  // 140: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
+	57,  // 141: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
+	127, // [127:142] is the sub-list for method output_type
+	112, // [112:127] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_kv_proto_init() }
@@ -7928,7 +8010,7 @@ func file_merganser_v1_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_kv_proto_rawDesc), len(file_merganser_v1_kv_proto_rawDesc)),
-			NumEnums:      13,
+			NumEnums:      14,
 			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { Entry } from "./entry.js";
-import { InvalidArgument, InvalidValue, ServerError } from "./errors.js";
+import { Changed, InvalidArgument, InvalidValue, ServerError } from "./errors.js";
 import { type Dot, State } from "./generated/merganser/v1/kv.js";
 import type { Key } from "./input.js";
 import { type Json, parseJson, stringifyJson } from "./json.js";
@@ -180,6 +180,10 @@ export class JsonDocument<T = Json> extends Handle {
       decide,
       { ...options, mayDropCondition },
       "application/json",
+      (entry) => {
+        if (!entry.exists) throw new Changed("the document has been deleted");
+        document = entry.json() as T;
+      },
     );
     if (merge) options?.onMerge?.(merge);
     return document as T;

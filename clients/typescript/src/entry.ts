@@ -11,7 +11,7 @@ import type { PutOptions, WriteOptions } from "./options.js";
 import * as requests from "./requests.js";
 import { type Revision, toRevision, type Written } from "./results.js";
 import { isRetryable } from "./retry.js";
-import type { Store } from "./store.js";
+import type { Sending, Store } from "./store.js";
 
 const ATOMIC_FLAG = 0x80;
 
@@ -108,6 +108,11 @@ export class Entry {
     return this.#reply.mergesAtWrite;
   }
 
+  /** @internal */
+  get acceptsReruns(): boolean {
+    return this.#reply.acceptsReruns;
+  }
+
   /** What a three-way plugin discarded, if it merged the value for this read. */
   get report(): wire.MergeReport | undefined {
     return this.#reply.resolution?.report;
@@ -159,6 +164,20 @@ export class Entry {
     const all = this.#store.options(options);
     const write = this.#put(value, { ...all, ifUnchangedSince: this.context });
     return this.#writeInTurn(write, all);
+  }
+
+  /** @internal Sends the put of an update. After an earlier uncertain one, it is another attempt of that request. */
+  async putChecked(value: Bytes, refuseOverlap: boolean, options: PutOptions, sending: Sending): Promise<Written> {
+    const basis = refuseOverlap ? { context: this.context } : { ifUnchangedSince: this.context };
+    const write = this.#put(value, { ...options, ...basis });
+    write.put.refuseOverlap = refuseOverlap;
+    if (sending.earlier?.requestId) {
+      write.put.requestId = sending.earlier.requestId;
+      write.put.updateRun = wire.PutRequest_UpdateRun.UPDATE_RUN_RERUN;
+    } else if (this.acceptsReruns) {
+      write.put.updateRun = wire.PutRequest_UpdateRun.UPDATE_RUN_FIRST;
+    }
+    return this.#write(write, options, sending);
   }
 
   /**
@@ -214,7 +233,7 @@ export class Entry {
     return this.#reply.siblings.filter(({ apart }) => apart === "");
   }
 
-  #put(value: Bytes, options: PutOptions & requests.Basis): requests.Write {
+  #put(value: Bytes, options: PutOptions & requests.Basis): { put: wire.PutRequest } {
     const write = requests.put(this.#store.target(this, options), value, { ...options, base: this.#base });
     write.put.canSendBase = this.mergesAtWrite && write.put.base !== undefined;
     return write;
@@ -262,7 +281,7 @@ export class Entry {
     }
   }
 
-  async #write(write: requests.Write, options: WriteOptions): Promise<Written> {
+  async #write(write: requests.Write, options: WriteOptions, sending?: Sending): Promise<Written> {
     const put = "put" in write ? write.put : undefined;
     const before = this.#reply;
     const onWritten = ({ context, acks, dot, acceptsBase, merge, revision }: Written): void => {
@@ -277,7 +296,7 @@ export class Entry {
       this.#uncertain = undefined;
     };
     try {
-      return await this.#store.write(write, options, { onWritten });
+      return await this.#store.write(write, options, { ...sending, onWritten });
     } catch (error) {
       if (error instanceof Uncertain && this.#reply === before) this.#uncertain = error;
       throw error;

@@ -85,7 +85,8 @@ export function put(target: Target, value: Bytes, options: PutOptions & Basis): 
     ttlMs: ttlMs === undefined ? undefined : duration("ttlMs", ttlMs),
     expiresAtMs: options.expiresAtMs,
     canSendBase: false,
-    refuseOverlap: options.refuseOverlap === true,
+    refuseOverlap: false,
+    updateRun: wire.PutRequest_UpdateRun.UPDATE_RUN_UNSPECIFIED,
     unlessRemoved: options.unlessRemoved === true,
     timeoutMs: 0,
     until: undefined,
@@ -197,6 +198,8 @@ export function targetOf(write: Write): Omit<Target, "mayBeRetry"> {
 /** Returns the context that a write replaces. The context of its reply covers it. */
 export function replacedBy(write: Write): Buffer {
   if ("apply" in write || "patch" in write) return EMPTY;
+  // The reply to a duplicate rerun covers only the earlier attempt.
+  if ("put" in write && write.put.updateRun === wire.PutRequest_UpdateRun.UPDATE_RUN_RERUN) return EMPTY;
   const { context, ifUnchangedSince } = "put" in write ? write.put : write.delete;
   return context.length > 0 ? context : ifUnchangedSince;
 }

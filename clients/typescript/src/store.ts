@@ -231,10 +231,8 @@ export class Store {
           if (error instanceof BaseNeeded && message !== write) continue;
           isUncertain ||= mayHaveApplied(typed(error));
           if (error instanceof NotEnoughReplicas) lackedReplicas++;
-          if ("put" in write) {
-            // A retry could overlap with an earlier attempt.
-            if (isUncertain) write.put.refuseOverlap = false;
-            if (options.mayDropCondition && lackedReplicas >= CONDITION_ATTEMPTS) dropCondition(write.put);
+          if ("put" in write && options.mayDropCondition && lackedReplicas >= CONDITION_ATTEMPTS) {
+            dropCondition(write.put);
           }
           throw error;
         }

@@ -6,6 +6,7 @@ import { Changed, Uncertain, Unresolved } from "./errors.js";
 import { type Bytes, type Key, refuseRequestId } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
 import type { PutOptions, UpdateOptions } from "./options.js";
+import type { Sending } from "./store.js";
 
 const ROUNDS_MAX = 100;
 /** The longest pause doubles this often, starting from the duration of a round. */
@@ -15,43 +16,67 @@ const PAUSE_MAX_MS = 2000;
 /** What one round writes: an edit (null to delete), or a replacement for siblings, which the next round edits. */
 export type Round = { edit: Bytes | null } | { resolution: Bytes };
 
-/** Reads a key and writes what `decide` returns, starting over if the node refuses that for a concurrent write. */
+/**
+ * Reads a key and writes what `decide` returns, starting over if the node refuses that for a concurrent write. If the
+ * last edit may not be the one that was applied, the key is read again and passed to `onReread`.
+ */
 export async function update(
   keyspace: Keyspace,
   key: Key,
   decide: (entry: Entry) => Promise<Round>,
   given: (PutOptions & UpdateOptions) | undefined,
   defaultContentType = "",
+  onReread?: (entry: Entry) => void,
 ): Promise<Entry> {
   refuseRequestId("an update", given);
-  for (let number = 1; number <= ROUNDS_MAX; number++) {
-    const began = performance.now();
-    const entry = await keyspace.get(key, given);
-    const round = await decide(entry);
-    const options = keepMetadata(entry, keyspace.options(given), defaultContentType);
-    // Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
-    options.mayDropCondition &&= "edit" in round && (entry.mergesAtWrite || entry.acceptsBase);
-    if ("edit" in round) {
-      try {
-        await writeEdit(entry, round.edit, given?.ifUnchanged, options);
-        return entry;
-      } catch (error) {
-        if (!(error instanceof Changed) || number === ROUNDS_MAX) throw error;
+  // The edit that may have been applied. Later ones are further attempts of its request.
+  let earlier: Uncertain | undefined;
+  let firstSent: number | undefined;
+  try {
+    for (let number = 1; number <= ROUNDS_MAX; number++) {
+      const began = performance.now();
+      const entry = await keyspace.get(key, given);
+      const round = await decide(entry);
+      const options = keepMetadata(entry, keyspace.options(given), defaultContentType);
+      // Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
+      options.mayDropCondition &&= "edit" in round && (entry.mergesAtWrite || entry.acceptsBase);
+      if ("edit" in round) {
+        const sent = performance.now();
+        try {
+          await writeEdit(entry, round.edit, given?.ifUnchanged, options, { earlier, firstSent });
+          if (!earlier || !entry.merge?.duplicate) return entry;
+          const current = await keyspace.get(key, { ...given, atLeast: entry.context });
+          onReread?.(current);
+          return current;
+        } catch (error) {
+          if (error instanceof Uncertain) {
+            earlier = error;
+            firstSent ??= sent;
+            if (!(error.cause instanceof Changed && entry.acceptsReruns) || round.edit === null) throw error;
+          } else if (!(error instanceof Changed) || number === ROUNDS_MAX) {
+            throw error;
+          }
+        }
+      } else {
+        try {
+          await entry.putIfUnchanged(round.resolution, options);
+          continue;
+        } catch (error) {
+          // The caller would take `Uncertain` for the outcome of the edit. The next read settles it.
+          if (!(error instanceof Changed || error instanceof Uncertain)) throw error;
+        }
       }
-    } else {
-      try {
-        await entry.putIfUnchanged(round.resolution, options);
-        continue;
-      } catch (error) {
-        // The caller would take `Uncertain` for the outcome of the edit. The next read settles it.
-        if (!(error instanceof Changed || error instanceof Uncertain)) throw error;
-      }
+      // Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
+      const longestMs = (performance.now() - began) * 2 ** Math.min(number, DOUBLINGS_MAX);
+      await wait(Math.random() * Math.min(longestMs, PAUSE_MAX_MS), options.signal);
     }
-    // Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
-    const longestMs = (performance.now() - began) * 2 ** Math.min(number, DOUBLINGS_MAX);
-    await wait(Math.random() * Math.min(longestMs, PAUSE_MAX_MS), options.signal);
+    throw new Unresolved(`the key still had siblings after ${ROUNDS_MAX} rounds`);
+  } catch (error) {
+    if (!earlier || error === earlier) throw error;
+    // Any other error would say that the update has had no effect.
+    earlier.cause = error;
+    throw earlier;
   }
-  throw new Unresolved(`the key still had siblings after ${ROUNDS_MAX} rounds`);
 }
 
 /** Overlaps are defined only against a base, so a missing key or one with siblings gets a condition instead. */
@@ -60,13 +85,17 @@ async function writeEdit(
   value: Bytes | null,
   ifUnchanged: boolean | undefined,
   options: PutOptions,
+  sending: Sending,
 ): Promise<void> {
   if (value === null) {
+    // A delete cannot be an attempt of a put.
+    if (sending.earlier) throw sending.earlier;
     if (entry.exists) await (ifUnchanged === false ? entry.delete(options) : entry.deleteIfUnchanged(options));
-  } else if (ifUnchanged === undefined && entry.mergesAtWrite && entry.acceptsBase) {
-    await entry.put(value, { ...options, refuseOverlap: true });
+  } else if (ifUnchanged === false) {
+    await entry.put(value, options);
   } else {
-    await (ifUnchanged === false ? entry.put(value, options) : entry.putIfUnchanged(value, options));
+    const refuseOverlap = ifUnchanged === undefined && entry.mergesAtWrite && entry.acceptsBase;
+    await entry.putChecked(value, refuseOverlap, options, sending);
   }
 }
 

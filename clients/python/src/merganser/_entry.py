@@ -239,7 +239,10 @@ class Entry(Handle[Mode]):
         return request
 
     async def _write(
-        self, request: kv.PutRequest | kv.DeleteRequest, deadline: float | None = None
+        self,
+        request: kv.PutRequest | kv.DeleteRequest,
+        deadline: float | None = None,
+        first_sent: float | None = None,
     ) -> kv.WriteReply:
         before = self._reply
 
@@ -259,7 +262,7 @@ class Entry(Handle[Mode]):
         attempts: list[float] = []
         try:
             return await self._scope.write(
-                request, on_written, deadline, lambda: attempts.append(monotonic())
+                request, on_written, deadline, lambda: attempts.append(monotonic()), first_sent
             )
         except BaseException as error:
             # A cancellation leaves the outcome unknown too, unless the write was still in the queue.

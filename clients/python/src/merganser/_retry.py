@@ -120,7 +120,7 @@ def write_outcome(failures: list[errors.Error]) -> errors.Error:
     )
     if not isinstance(failures[-1], errors.Uncertain) and failures[-1] is not cause:
         message += f"; a later attempt failed: {failures[-1]}"
-    return errors.Uncertain(message, dot=dot)
+    return errors.Uncertain(message, dot=dot, _last_was_changed=isinstance(failures[-1], errors.Changed))
 
 
 def most_informative(failures: list[errors.Error]) -> errors.Error:

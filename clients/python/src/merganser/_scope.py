@@ -340,14 +340,15 @@ class Scope:
         on_written: Callable[[kv.WriteReply], None] | None = None,
         deadline: float | None = None,
         on_attempt: Callable[[], None] | None = None,
+        first_sent: float | None = None,
     ) -> kv.WriteReply:
         """Sends a write, and calls `on_written` once it or a later `Client.retry` has succeeded."""
-        began = monotonic()
+        began = first_sent or monotonic()
         try:
             reply = await self.cluster.write(
                 request,
                 self.timeout,
-                None,
+                first_sent,
                 may_drop_condition=self.may_drop_condition,
                 deadline=deadline or self.deadline(),
                 on_attempt=on_attempt,
@@ -396,6 +397,8 @@ class Scope:
 
 def _covered_by(request: kv.GetRequest | kv.QueryRequest | WriteRequest) -> Sequence[bytes]:
     """Returns the contexts of a request that the context of its reply covers."""
+    if isinstance(request, kv.PutRequest) and request.update_run == kv.PutRequest.UPDATE_RUN_RERUN:
+        return ()  # The reply to a duplicate covers only the earlier attempt.
     if isinstance(request, kv.PutRequest | kv.DeleteRequest):
         return request.context, request.if_unchanged_since
     return () if isinstance(request, kv.ApplyRequest | kv.PatchRequest) else request.at_least

@@ -12,7 +12,7 @@ from merganser._data import Data, KeyParts
 from merganser._decode import invalid
 from merganser._entry import Entry
 from merganser._retry import jitter
-from merganser._scope import Scope
+from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
 
@@ -50,10 +50,12 @@ async def update(
     default_content_type: str = "",
     may_drop_condition: bool = False,
     resolve: Callable[[Entry[Any]], Awaitable[Data]] | None = None,
+    on_reread: Callable[[Entry[Any]], None] | None = None,
 ) -> Entry[Any]:
     """Reads a key and puts `change(entry)`, starting over if the node refuses that for a concurrent write.
 
-    With `resolve`, siblings are first replaced with its result, so that the edit has a base.
+    With `resolve`, siblings are first replaced with its result, so that the edit has a base. If the last
+    result of `change` may not be the one that was applied, the key is read again and passed to `on_reread`.
     """
 
     def put_request(entry: Entry[Any], value: Data, conditional: bool | None) -> kv.PutRequest:
@@ -70,34 +72,61 @@ async def update(
             request.content_type = _common_content_type(versions) or default_content_type
         return request
 
-    for number in range(1, _ROUNDS_MAX + 1):
-        began = monotonic()
-        reply = await scope.get(scope.get_request(key))
-        entry: Entry[Any] = Entry(scope, key, reply)
-        if resolve is not None and entry.found and len(entry.siblings) > 1:
-            request = put_request(entry, await resolve(entry), True)
-            try:
-                await entry._write(request)
-                continue
-            except (errors.Changed, errors.Uncertain):
-                # The caller would take `Uncertain` for the outcome of the edit. The next read settles it.
-                pass
-        else:
-            # Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
-            if may_drop_condition and (reply.merges_at_write or reply.accepts_base):
-                entry = Entry(scope.with_optional_conditions(), key, reply)
-            request = put_request(entry, await change(entry), if_unchanged)
-            try:
-                await entry._write(request)
-            except errors.Changed:
-                if number == _ROUNDS_MAX:
-                    raise
+    # The edit that may have been applied. Later ones are further attempts of its request.
+    earlier: errors.Uncertain | None = None
+
+    async def put_edit(entry: Entry[Any], value: Data) -> Entry[Any]:
+        request = put_request(entry, value, if_unchanged)
+        pending = None if earlier is None else earlier._pending
+        if not isinstance(pending, PendingWrite):
+            if entry._reply.accepts_reruns and if_unchanged is not False:
+                request.update_run = kv.PutRequest.UPDATE_RUN_FIRST
+            await entry._write(request)
+            return entry
+        request.request_id, request.update_run = pending.request.request_id, kv.PutRequest.UPDATE_RUN_RERUN
+        written = await entry._write(request, first_sent=pending.first_sent)
+        if written.merge.duplicate:
+            entry = Entry(scope, key, await scope.get(scope.get_request(key, after=written.context)))
+            if on_reread is not None:
+                on_reread(entry)
+        return entry
+
+    try:
+        for number in range(1, _ROUNDS_MAX + 1):
+            began = monotonic()
+            reply = await scope.get(scope.get_request(key))
+            entry: Entry[Any] = Entry(scope, key, reply)
+            if resolve is not None and entry.found and len(entry.siblings) > 1:
+                request = put_request(entry, await resolve(entry), True)
+                try:
+                    await entry._write(request)
+                    continue
+                except (errors.Changed, errors.Uncertain):
+                    # The caller would take `Uncertain` for the edit's outcome. The next read settles it.
+                    pass
             else:
-                return entry
-        # Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
-        longest = (monotonic() - began) * (1 << min(number, _DOUBLINGS_MAX))
-        await scope.cluster.pause(min(longest, _PAUSE_MAX) * jitter())
-    raise errors.Unresolved(f"the key still had siblings after {_ROUNDS_MAX} rounds")
+                # Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
+                if may_drop_condition and (reply.merges_at_write or reply.accepts_base):
+                    entry = Entry(scope.with_optional_conditions(), key, reply)
+                value = await change(entry)
+                try:
+                    return await put_edit(entry, value)
+                except errors.Uncertain as error:
+                    earlier = error
+                    if not (error._last_was_changed and reply.accepts_reruns):
+                        raise
+                except errors.Changed:
+                    if number == _ROUNDS_MAX:
+                        raise
+            # Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
+            longest = (monotonic() - began) * (1 << min(number, _DOUBLINGS_MAX))
+            await scope.cluster.pause(min(longest, _PAUSE_MAX) * jitter())
+        raise errors.Unresolved(f"the key still had siblings after {_ROUNDS_MAX} rounds")
+    except Exception as error:
+        if earlier is None or error is earlier:
+            raise
+        # Any other error would say that the update has had no effect.
+        raise earlier from error
 
 
 def _keep_expiry(request: kv.PutRequest, versions: list[kv.Sibling]) -> None:

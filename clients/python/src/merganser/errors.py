@@ -33,6 +33,7 @@ class Uncertain(Error):
     forgotten: bool = False
     """The key no longer shows whether the write took effect. No retry can find out, so read the key."""
     _unacknowledged: bool = False
+    _last_was_changed: bool = False
     _pending: object = None
 
     def __reduce__(self) -> tuple[Any, ...]:

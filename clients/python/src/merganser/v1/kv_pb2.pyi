@@ -208,7 +208,7 @@ class Thin(_message.Message):
     def __init__(self, copies: _Optional[int] = ..., wanted: _Optional[int] = ...) -> None: ...
 
 class GetReply(_message.Message):
-    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base", "merges_at_write", "revision", "atomic")
+    __slots__ = ("state", "siblings", "context", "resolution", "acks", "heeds_at_least", "accepts_base", "merges_at_write", "revision", "atomic", "accepts_reruns")
     STATE_FIELD_NUMBER: _ClassVar[int]
     SIBLINGS_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
@@ -219,6 +219,7 @@ class GetReply(_message.Message):
     MERGES_AT_WRITE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     ATOMIC_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_RERUNS_FIELD_NUMBER: _ClassVar[int]
     state: State
     siblings: _containers.RepeatedCompositeFieldContainer[Sibling]
     context: bytes
@@ -229,7 +230,8 @@ class GetReply(_message.Message):
     merges_at_write: bool
     revision: bytes
     atomic: bool
-    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ..., revision: _Optional[bytes] = ..., atomic: bool = ...) -> None: ...
+    accepts_reruns: bool
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ..., revision: _Optional[bytes] = ..., atomic: bool = ..., accepts_reruns: bool = ...) -> None: ...
 
 class GetFrame(_message.Message):
     __slots__ = ("header", "chunk")
@@ -249,7 +251,15 @@ class GetFrame(_message.Message):
     def __init__(self, header: _Optional[_Union[GetReply, _Mapping]] = ..., chunk: _Optional[_Union[GetFrame.Chunk, _Mapping]] = ...) -> None: ...
 
 class PutRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms", "can_send_base", "refuse_overlap", "may_be_retry", "unless_removed")
+    __slots__ = ("keyspace", "key", "value", "context", "blind", "write", "request_id", "content_type", "timeout_ms", "ttl_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "if_absent", "sort_key", "base", "expires_at_ms", "can_send_base", "refuse_overlap", "may_be_retry", "unless_removed", "update_run")
+    class UpdateRun(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        UPDATE_RUN_UNSPECIFIED: _ClassVar[PutRequest.UpdateRun]
+        UPDATE_RUN_FIRST: _ClassVar[PutRequest.UpdateRun]
+        UPDATE_RUN_RERUN: _ClassVar[PutRequest.UpdateRun]
+    UPDATE_RUN_UNSPECIFIED: PutRequest.UpdateRun
+    UPDATE_RUN_FIRST: PutRequest.UpdateRun
+    UPDATE_RUN_RERUN: PutRequest.UpdateRun
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -271,6 +281,7 @@ class PutRequest(_message.Message):
     REFUSE_OVERLAP_FIELD_NUMBER: _ClassVar[int]
     MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
     UNLESS_REMOVED_FIELD_NUMBER: _ClassVar[int]
+    UPDATE_RUN_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     value: bytes
@@ -292,7 +303,8 @@ class PutRequest(_message.Message):
     refuse_overlap: bool
     may_be_retry: bool
     unless_removed: bool
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ..., may_be_retry: bool = ..., unless_removed: bool = ...) -> None: ...
+    update_run: PutRequest.UpdateRun
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ..., may_be_retry: bool = ..., unless_removed: bool = ..., update_run: _Optional[_Union[PutRequest.UpdateRun, str]] = ...) -> None: ...
 
 class PatchRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "may_be_retry")

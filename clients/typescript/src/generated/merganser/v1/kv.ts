@@ -159,6 +159,7 @@ export interface GetReply {
   mergesAtWrite: boolean;
   revision: Buffer;
   atomic: boolean;
+  acceptsReruns: boolean;
 }
 
 export interface GetFrame {
@@ -194,6 +195,14 @@ export interface PutRequest {
   refuseOverlap: boolean;
   mayBeRetry: boolean;
   unlessRemoved: boolean;
+  updateRun: PutRequest_UpdateRun;
+}
+
+export enum PutRequest_UpdateRun {
+  UPDATE_RUN_UNSPECIFIED = 0,
+  UPDATE_RUN_FIRST = 1,
+  UPDATE_RUN_RERUN = 2,
+  UNRECOGNIZED = -1,
 }
 
 export interface PatchRequest {
@@ -1890,6 +1899,7 @@ function createBaseGetReply(): GetReply {
     mergesAtWrite: false,
     revision: Buffer.alloc(0),
     atomic: false,
+    acceptsReruns: false,
   };
 }
 
@@ -1924,6 +1934,9 @@ export const GetReply: MessageFns<GetReply> = {
     }
     if (message.atomic !== false) {
       writer.uint32(80).bool(message.atomic);
+    }
+    if (message.acceptsReruns !== false) {
+      writer.uint32(88).bool(message.acceptsReruns);
     }
     return writer;
   },
@@ -2021,6 +2034,14 @@ export const GetReply: MessageFns<GetReply> = {
             message.atomic = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.acceptsReruns = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2050,6 +2071,7 @@ export const GetReply: MessageFns<GetReply> = {
     message.mergesAtWrite = object.mergesAtWrite ?? false;
     message.revision = object.revision ?? Buffer.alloc(0);
     message.atomic = object.atomic ?? false;
+    message.acceptsReruns = object.acceptsReruns ?? false;
     return message;
   },
 };
@@ -2227,6 +2249,7 @@ function createBasePutRequest(): PutRequest {
     refuseOverlap: false,
     mayBeRetry: false,
     unlessRemoved: false,
+    updateRun: 0,
   };
 }
 
@@ -2303,6 +2326,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.unlessRemoved !== false) {
       writer.uint32(168).bool(message.unlessRemoved);
+    }
+    if (message.updateRun !== 0) {
+      writer.uint32(176).int32(message.updateRun);
     }
     return writer;
   },
@@ -2488,6 +2514,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.unlessRemoved = reader.bool();
             continue;
           }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.updateRun = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2534,6 +2568,7 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.refuseOverlap = object.refuseOverlap ?? false;
     message.mayBeRetry = object.mayBeRetry ?? false;
     message.unlessRemoved = object.unlessRemoved ?? false;
+    message.updateRun = object.updateRun ?? 0;
     return message;
   },
 };
