@@ -33,6 +33,14 @@ fn reporting_plugin(call: &PluginCall) -> Option<MockReply> {
     Some(reply)
 }
 
+fn silent_plugin(call: &PluginCall) -> Option<MockReply> {
+    let mut reply = plugin(call)?;
+    if let MockReply::Answer(PluginAnswer::Keep { report, .. }) = &mut reply {
+        *report = None;
+    }
+    Some(reply)
+}
+
 fn increment(scene: &mut Scene, read: &Editor, id: RequestId, run: UpdateRun) -> Request {
     let mut put = scene.edit(read, &format!("n={}", number(read.document.as_bytes()) + 1));
     let Operation::Put { request_id, merge, basis, .. } = &mut put else { unreachable!() };
@@ -175,6 +183,24 @@ fn equal_updates_overlap() {
         assert!(matches!(send(scene, b, ben), Err(Problem::Changed { .. })));
         assert!(is_duplicate(&rerun(scene, c, c).unwrap()));
     });
+}
+
+#[test]
+fn equal_updates_overlap_without_a_report() {
+    for (third, expected) in [("a=1", "a=1 n=2"), ("n=2", "n=3")] {
+        check(merge_at_write(), expected, &[], |scene, [a, b, _]| {
+            let read = scene.split_at("n=0");
+            scene.heal();
+            let [ada, ben] = [ADA, BEN].map(|id| increment(scene, &read, id, First));
+            send(scene, a, ada).unwrap();
+            scene.update(a, third);
+            scene.cluster.plugin_override = silent_plugin;
+            assert!(matches!(scene.cluster.call(b, ben), Outcome::Failed(Problem::Changed { .. })));
+            let read = scene.read(b);
+            let again = increment(scene, &read, BEN, First);
+            assert!(matches!(scene.cluster.call(b, again), Outcome::Wrote(_)));
+        });
+    }
 }
 
 #[test]

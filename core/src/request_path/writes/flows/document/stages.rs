@@ -265,7 +265,9 @@ impl Merger<'_> {
         named_type: Option<Bytes>,
         report: MergeReport,
     ) -> Result<Next, Problem> {
-        self.check_overlap(!report.discarded.is_empty() || !report.coincided.is_empty())?;
+        // Equal updates have different edit ids, so only a report can rule out that this one repeats another.
+        let may_coincide = report.is_unknown && self.write.merge_options().update.is_some();
+        self.check_overlap(may_coincide || !report.discarded.is_empty() || !report.coincided.is_empty())?;
         let (Change::Put { value, content_type, expires_at, .. }, Some(current)) =
             (&mut self.write.change, &self.work.current)
         else {
