@@ -426,7 +426,7 @@ impl Mutant {
     /// `writes/condition/condition_test`, `SetsAsideLastCopy` in `membership/last_copies_test`,
     /// `OperationOnOwnCopy` in `writes/lattice_test`, `OperationStoredAlone` and `ForgetsIdsWhileApart` in
     /// `lattice/retries_test`, `ScanSkipsUnequal` in `scan/skip_test`, `EvictsGcMarkers` in `pace_test`,
-    /// the unlisted mutants of documents in `writes/partitions_test`, and
+    /// the unlisted mutants of documents in the scenario tests of `writes`, and
     /// `LineageSpansCollection` in `writes/ancestors_test`. `tests/simulation/datacenters.rs` detects
     /// `RebuildWaitsForRemote`, `atomic/schedules_test` the mutants of conditions and atomic keys that are not
     /// listed here, and `feed/feed_test` those of the change feed.

@@ -4,6 +4,7 @@
 //! its lineage *equals* the intersection of the two sides' lineages, so a base may be missing but is never wrong
 //! (R20). [`fold`] runs wherever plugins are called.
 
+mod creation;
 mod replay;
 mod resends;
 mod runs;
@@ -113,7 +114,10 @@ impl Search<'_> {
 
     /// Returns the base of two values, or `None` if it is lost.
     fn base_of(&mut self, left: &Lineage, right: &Lineage) -> Option<Base> {
-        let common = left.intersection(right)?;
+        let Some(common) = left.intersection(right) else {
+            let is_independent = |one, other| creation::is_independent(self.state, &self.pasts, one, other);
+            return (is_independent(left, right) || is_independent(right, left)).then_some(Base::None);
+        };
         // If each side has an attempt of one put, that put is part of what they share.
         let repeated = Vec::from_iter(self.attempts.repeated_in(&common, left, right));
         let sides = if repeated.is_empty() { &[][..] } else { &[left, right] };

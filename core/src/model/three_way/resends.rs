@@ -103,6 +103,12 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
         if awaited.is_empty() {
             continue;
         }
+        // A client may have merged the siblings that were waiting. Its step would start from their join.
+        if version.requests().any(|write| state.seen().has_retry_of(write.mark))
+            && Past::of(*dot, version).puts_without_base().any(|put| !is_in_all(state, put))
+        {
+            return true;
+        }
         let named = version.unreceived_requests();
         let is_in_doubt = |write: StoredRequest| {
             // A context names the request, but not which of the awaited writes is its copy.
@@ -120,6 +126,10 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
         }
     }
     false
+}
+
+fn is_in_all(state: &Siblings, write: Dot) -> bool {
+    state.values().all(|(dot, version)| Lineage::of_version(*dot, version).dots.contains(write))
 }
 
 fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {

@@ -63,12 +63,23 @@ impl Siblings {
     /// Returns the state that a join would have had if the tombstone of the original had not been collected.
     pub(crate) fn with_deleted(&self, original: &MissingOriginal) -> Siblings {
         let mut versions = Vec::from_iter(self.iter().cloned());
+        let mut lineages = self.values().map(|(dot, version)| Lineage::of_version(*dot, version));
+        let edit = lineages
+            .find(|it| it.hashed_era().is_some() && !it.dots.intersection(&original.writes).is_empty());
+        let hidden = self.redundant_dots();
         for (dot, version) in &mut versions {
+            // A first attempt would be redundant in this state. The write-back would then find nothing to join, and
+            // leave the stored siblings as they are.
+            if version.unreceived().is_some() && !hidden.contains(dot) {
+                version.request = None;
+            }
             let Some(ancestry) = &mut version.ancestry else { continue };
             if original.successor == Some(*dot) {
                 ancestry.lineage.dots.join(&original.writes);
                 // As in any join, the era that follows a merge ends once the lineage has that merge.
                 ancestry.lineage = Lineage::union(vec![ancestry.lineage.clone()]);
+                // A tombstone would have passed on the original's era too.
+                ancestry.lineage.era = ancestry.lineage.era.or(edit.as_ref().and_then(|edit| edit.era));
             }
             if let Some(requests) = &mut ancestry.requests {
                 requests.unreceived = requests.unreceived.minus(&original.writes);
@@ -114,13 +125,20 @@ fn original_of(version: &Version, past: &Past, received: &DotSet, all: &[Past]) 
         {
             lineage.dots = lineage.dots.minus(&DotSet::single(dot, edit.previous));
         }
-        let lists_content =
-            lineage.era.is_none() || all.iter().any(|other| shares_delete_of_era(other, &lineage));
+        let lists_content = lineage.era.is_none()
+            || all.iter().any(|other| shares_delete_of_era(other, &lineage))
+            || is_era_missing(&lineage, received, all);
         if lists_content && is_document_missing(&lineage.dots, received, all) {
             original.join(&lineage.dots);
         }
     }
     original
+}
+
+/// Returns whether a lineage has a hashed era, and all versions of that era build on writes that were not `received`.
+fn is_era_missing(lineage: &Lineage, received: &DotSet, all: &[Past]) -> bool {
+    let mut versions = all.iter().map(|past| &past.ancestors()[0].lineage);
+    lineage.hashed_era().is_some() && !versions.any(|own| own.era == lineage.era && own.dots.within(received))
 }
 
 /// Returns whether a document was created after a delete that follows a merge, and lacks no write since that delete.

@@ -100,6 +100,11 @@ impl Candidate<'_> {
         for write in self.version.requests().filter(|write| is_duplicate(write.mark)) {
             rest.dots = rest.dots.minus(&write.span());
         }
+        // An empty lineage lies within any era. But an editor's version needs the very attempt that it follows.
+        if rest == Lineage::default() && !others.iter().any(|it| it.lineage.starts_within(&self.lineage.dots))
+        {
+            return true;
+        }
         rest.within(&Lineage::union(others.iter().map(|other| other.lineage.clone()).collect()))
     }
 }

@@ -65,7 +65,7 @@ impl Write {
         let (seen, wall) = (self.seen(), membership.wall_time(ctx.now));
         let Parent { mut lineage, shown } = match self.stored_context().and_then(|it| it.parent.as_deref()) {
             Some(parent) => parent.clone(),
-            None if seen.is_empty() => Parent { lineage: Lineage::default(), shown: Shown::Unknown },
+            None if seen.is_empty() => self.parent_of_creation(siblings, wall),
             None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
         };
         let read = lineage.clone();
@@ -189,6 +189,19 @@ impl Write {
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
         let lineage = past.ancestors()[0].lineage.clone();
         Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() }, requests }))
+    }
+
+    /// Returns the parent of a write whose client has read nothing. An empty lineage cannot be compared with a hashed
+    /// era. Beside a document that has one, a put therefore counts as an edit of nothing that follows that document.
+    fn parent_of_creation(&self, siblings: &Siblings, wall: Millis) -> Parent {
+        if self.target.entry.settings.merge_at_write && matches!(self.change, Change::Put { .. }) {
+            for (dot, version) in siblings.visible().filter(|(_, version)| !version.is_expired(wall)) {
+                if version.lists_requests() && Lineage::of_version(*dot, version).hashed_era().is_some() {
+                    return Parent { lineage: Lineage::after_merge(*dot, 0), shown: Shown::Nothing };
+                }
+            }
+        }
+        Parent { lineage: Lineage::default(), shown: Shown::Unknown }
     }
 
     /// Returns the list of requests for a new version, whose client had the lineage `read`.

@@ -21,10 +21,14 @@ mod condition;
 mod document_scene_test;
 mod driver;
 #[cfg(test)]
+mod eras_test;
+#[cfg(test)]
 mod expiry_test;
 mod flows;
 mod full_reads;
 mod issue;
+#[cfg(test)]
+mod joins_test;
 #[cfg(test)]
 mod lattice_test;
 mod mutants;
@@ -37,6 +41,8 @@ mod replication;
 #[cfg(test)]
 mod retry_test;
 mod shown_values;
+#[cfg(test)]
+mod successors_test;
 #[cfg(test)]
 mod updates_test;
 mod write_back;
