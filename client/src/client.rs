@@ -16,6 +16,7 @@ use crate::{
 };
 use merganser_proto::v1::{
     PatchRequest, PutRequest, Resolution, pipeline_reply::Outcome, pipeline_request::Request,
+    put_request::UpdateRun,
 };
 use parking_lot::Mutex;
 use rand::Rng;
@@ -250,6 +251,13 @@ impl Client {
                 && let Request::Put(put) = &mut request
             {
                 drop_condition(put);
+            }
+            if was_maybe_applied
+                && let Request::Put(put) = &mut request
+                && put.update_run() == UpdateRun::Unspecified
+            {
+                // The put could overlap with its own earlier attempt, and only a rerun could go on from `Changed`.
+                put.refuse_overlap = false;
             }
             async move {
                 let outcome = link.call(request, limit, self.traceparent()).await;

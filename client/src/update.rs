@@ -61,8 +61,9 @@ impl Keyspace {
     /// [`Keyspace::with_conditional_updates`]. After 100 rounds this fails with [`Error::Changed`]; the timeout
     /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is exact only in an atomic keyspace.
     ///
-    /// Once a put has had an unknown effect, any failure is [`Error::Uncertain`], even one of `change`. If the result
-    /// is a duplicate, the value of an earlier call of `change` may have been applied, so read before the next put.
+    /// If a put has had an unknown effect and a later round fails, even in `change`, the result is that of
+    /// [retrying](Uncertain::retry) that put. After a duplicate, read the key before the next put, because the value
+    /// of an earlier call of `change` may have been applied.
     pub async fn update<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -81,16 +82,20 @@ impl Keyspace {
         decide: impl FnMut(&Entry) -> Result<Round, E>,
     ) -> Result<Written, E> {
         self.refuse_request_id("an update")?;
-        let mut earlier = None;
-        let result = self.run_rounds(key, updated, decide, &mut earlier).await;
-        match (result, earlier) {
-            // Any other error would say that the update has had no effect.
-            (Err(_), Some(earlier)) => Err(Error::Uncertain(earlier).into()),
-            (result, _) => result,
-        }
+        // `E` need not be `Send`, so it must be gone before the next `await`.
+        let earlier = {
+            let mut earlier = None;
+            let result = self.run_rounds(key, updated, decide, &mut earlier).await;
+            match (result, earlier) {
+                (Err(_), Some(earlier)) => earlier,
+                (result, _) => return result,
+            }
+        };
+        // The error would say that the update has had no effect, but this put cannot be taken back.
+        earlier.retry().await.map_err(E::from)
     }
 
-    /// Keeps in `earlier` the edit that may have been applied, if there is one.
+    /// Keeps in `earlier` the uncertain put that a rerun has yet to replace, if there is one.
     async fn run_rounds<E: From<Error>>(
         &self,
         key: &[u8],
@@ -110,12 +115,14 @@ impl Keyspace {
             }
             match round {
                 Round::Edit(value) => match entry.put_edit(value, earlier.as_deref()).await {
-                    Err(Error::Uncertain(facts)) => {
-                        let may_rerun = facts.is_changed && entry.accepts_reruns;
-                        *earlier = Some(facts.clone());
+                    Err(Error::Uncertain(mut facts)) => {
+                        facts.drop_overlap_check();
+                        let was_rerun = earlier.take().is_some();
+                        let may_rerun = facts.is_changed && (was_rerun || entry.accepts_reruns);
                         if !may_rerun {
                             return Err(Error::Uncertain(facts).into());
                         }
+                        *earlier = Some(facts);
                     }
                     Err(Error::Changed { .. }) if number < ROUNDS_MAX => {}
                     written => return Ok(written?),

@@ -47,6 +47,9 @@ func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
 
 func (u *UncertainError) resend(ctx context.Context) (*Written, error) {
 	w := u.write.clone()
+	if put, ok := w.message.(*pb.PutRequest); ok {
+		put.RefuseOverlap = false // Without a rerun, an overlap would keep the put uncertain forever.
+	}
 	return w.finish(w.keyspace.run(ctx, writing, w.key, weight{bytes: w.size}, u.effect(), w.send))
 }
 

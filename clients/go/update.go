@@ -31,8 +31,9 @@ type updateRound struct {
 // [ErrChanged]. The client's timeout applies to each request, and the deadline of ctx to all together. Like
 // [IfUnchanged], it is exact only in an atomic keyspace.
 //
-// Once a put has had an unknown effect, any failure is an [UncertainError], even one of change. If the result is a
-// duplicate, the value of an earlier call of change may have been applied, so read before the next put.
+// If a put has had an unknown effect and a later round fails, even in change, the result is that of
+// [UncertainError.Retry] for that put. After a duplicate, read the key before the next put, because the value of an
+// earlier call of change may have been applied.
 //
 // The value keeps its expiry and its content type, unless the handle sets them.
 func (k *Keyspace) Update(ctx context.Context, key string, change func(values [][]byte) ([]byte, error)) (*Written, error) {
@@ -42,27 +43,29 @@ func (k *Keyspace) Update(ctx context.Context, key string, change func(values []
 	})
 }
 
-func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, decide func(*Entry) (updateRound, error)) (_ *Written, failure error) {
+func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, decide func(*Entry) (updateRound, error)) (*Written, error) {
 	if err := k.refuseRequestID("an update"); err != nil {
 		return nil, err
 	}
-	var earlier *UncertainError // the edit that may have been applied
-	defer func() {
-		// Any other error would say that the update has had no effect.
-		if failure != nil && earlier != nil && !errors.Is(failure, earlier) {
-			earlier.err.Message += "; a later round failed: " + failure.Error()
-			failure = earlier
-		}
-	}()
+	written, earlier, err := k.runRounds(ctx, key, defaultContentType, decide)
+	if err != nil && earlier != nil {
+		// The error would say that the update has had no effect, but this put cannot be taken back.
+		return earlier.Retry(ctx)
+	}
+	return written, err
+}
+
+// runRounds also returns the uncertain put that its reruns were to replace, if there is one.
+func (k *Keyspace) runRounds(ctx context.Context, key, defaultContentType string, decide func(*Entry) (updateRound, error)) (_ *Written, earlier *UncertainError, failure error) {
 	for number := 1; number <= maxUpdateRounds; number++ {
 		began := time.Now()
 		entry, err := k.Get(ctx, key)
 		if err != nil {
-			return nil, err
+			return nil, earlier, err
 		}
 		next, err := decide(entry)
 		if err != nil {
-			return nil, err
+			return nil, earlier, err
 		}
 		entry.keepMetadata(defaultContentType)
 		if next.isResolution || !entry.mergesAtWrite && entry.base == nil {
@@ -76,21 +79,21 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 			}
 			// The caller would take ErrUncertain for the outcome of the edit. The next read settles it.
 			if !errors.Is(err, ErrChanged) && !errors.Is(err, ErrUncertain) {
-				return nil, err
+				return nil, earlier, err
 			}
 		} else {
 			basis := entry.basisOfEdit().WithBase(entry.base)
 			if earlier != nil {
-				basis.rerunOf = earlier.write
+				basis.rerunOf, basis.mayRerun = earlier.write, true
 			}
 			written, err := entry.put(ctx, next.value, basis)
 			if uncertain, ok := errors.AsType[*UncertainError](err); ok {
 				earlier = uncertain
 				if last := uncertain.err.last; !basis.mayRerun || last == nil || last.Code != ErrChanged {
-					return nil, err
+					return nil, nil, err
 				}
 			} else if !errors.Is(err, ErrChanged) {
-				return written, err
+				return written, earlier, err
 			}
 			failure = err
 		}
@@ -100,7 +103,7 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 			break
 		}
 	}
-	return nil, failure
+	return nil, earlier, failure
 }
 
 // basisOfEdit returns the basis of an update's put. Overlaps are defined only against a base, so a missing key or

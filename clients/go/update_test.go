@@ -38,17 +38,29 @@ func TestARerunContinuesItsRequest(t *testing.T) {
 	}
 }
 
-func TestADeclinedRerunIsUncertain(t *testing.T) {
-	node := &fakeNode{value: []byte("base"), merges: true}
-	node.failPuts(status.Error(codes.Unavailable, "lost"), changed(false))
-	soldOut, runs := errors.New("sold out"), 0
+func TestADeclinedRerunResendsThePut(t *testing.T) {
+	puts := make(chan *pb.PutRequest, 10)
+	node := &fakeNode{value: []byte("free"), merges: true, onPut: func(_ context.Context, put *pb.PutRequest) error {
+		if puts <- put; len(puts) == 1 {
+			return status.Error(codes.Unavailable, "lost")
+		}
+		if put.RefuseOverlap {
+			return changed(false)
+		}
+		return nil
+	}}
+	runs := 0
 	_, err := node.connect(t).Update(t.Context(), "tea", func([][]byte) ([]byte, error) {
 		if runs++; runs > 1 {
-			return nil, soldOut
+			return nil, errors.New("taken")
 		}
-		return nil, nil
+		return []byte("mine"), nil
 	})
-	if runs != 2 || !errors.Is(err, ErrUncertain) || errors.Is(err, soldOut) {
-		t.Errorf("%d runs: %v", runs, err)
+	if runs != 2 || len(puts) != 3 || err != nil {
+		t.Fatalf("%d runs, %d puts: %v", runs, len(puts), err)
+	}
+	first, _, last := <-puts, <-puts, <-puts
+	if !bytes.Equal(last.RequestId, first.RequestId) || string(last.Value) != "mine" {
+		t.Errorf("resent as %v", last)
 	}
 }

@@ -204,6 +204,9 @@ func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
 	switch message := w.message.(type) {
 	case *pb.PutRequest:
 		w.reply, err = pipelined(a, a.node.kv.Put, message, (*pb.PipelineReply).GetWrite)
+		if err != nil && err.unknownEffect && message.UpdateRun == pb.PutRequest_UPDATE_RUN_UNSPECIFIED {
+			message.RefuseOverlap = false // A retry could overlap with this attempt, and no rerun can follow.
+		}
 		if err != nil && err.Code == ErrNotEnoughReplicas && w.keyspace.mayDropCondition {
 			if w.lackedReplicas++; w.lackedReplicas == conditionAttempts {
 				dropCondition(message)

@@ -96,8 +96,8 @@ pub(crate) async fn an_uncertain_edit_runs_once(driver: &mut Driver, script: &Sc
     same!(driver.code(increment()).await?, "uncertain");
     driver.ok(json!({"op": "retry"})).await?;
     let [_, puts @ ..] = script.exactly::<5>()?;
-    for put in &puts {
-        same!((put.put()?.refuse_overlap, put.put()?.update_run()), (true, UpdateRun::Unspecified));
+    for (put, refuse_overlap) in puts.iter().zip([true, true, false, false]) {
+        same!((put.put()?.refuse_overlap, put.put()?.update_run()), (refuse_overlap, UpdateRun::Unspecified));
         same!(put.put()?.request_id, puts[0].put()?.request_id);
     }
     Ok(())
@@ -135,15 +135,26 @@ pub(crate) async fn a_rerun_continues_its_request(driver: &mut Driver, script: &
     Ok(())
 }
 
-pub(crate) async fn a_failed_rerun_is_uncertain(driver: &mut Driver, script: &Script) -> Result<()> {
+pub(crate) async fn a_failed_rerun_resends_the_put(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({})).await?;
     for read in [rerunnable(&[BASE, "{}"]), rerunnable(&["not JSON"])] {
         script.answer([rerunnable(&[BASE]), Answer::failure("lost_reply"), Answer::failure("changed"), read]);
-        same!(driver.code(increment()).await?, "uncertain");
-        driver.ok(json!({"op": "retry"})).await?;
+        driver.ok(increment()).await?;
         let [_, first, _, _, last] = script.exactly()?;
         same!(last.put()?.request_id, first.put()?.request_id);
+        same!(last.put()?.value, first.put()?.value);
+        same!((last.put()?.refuse_overlap, last.put()?.update_run()), (false, UpdateRun::First));
     }
+    Ok(())
+}
+
+pub(crate) async fn a_later_retry_is_unchecked(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({"attempts_max": 1})).await?;
+    script.answer([rerunnable(&[BASE]), Answer::failure("lost_reply")]);
+    same!(driver.code(increment()).await?, "uncertain");
+    driver.ok(json!({"op": "retry"})).await?;
+    let [_, _, retry] = script.exactly()?;
+    same!((retry.put()?.refuse_overlap, retry.put()?.update_run()), (false, UpdateRun::First));
     Ok(())
 }
 

@@ -36,8 +36,8 @@ impl Keyspace {
     }
 
     /// Like [`Keyspace::put`], but fails with [`Error::Changed`] if a concurrent write has changed the same part
-    /// of the value. Only keyspaces that merge at write check this. If an earlier attempt has had an unknown
-    /// effect, the error is [`Error::Uncertain`] instead.
+    /// of the value. Only keyspaces that merge at write check this. A retry after an attempt with an unknown
+    /// effect is not checked, because the put could overlap with itself.
     pub async fn put_unless_overlapping(
         &self,
         key: impl AsRef<[u8]>,

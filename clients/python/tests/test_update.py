@@ -6,6 +6,7 @@ import merganser
 from merganser.v1 import kv_pb2 as kv
 
 UNCERTAIN, CHANGED = kv.Problem(uncertain={}), kv.Problem(changed={})
+REFUSED = kv.Problem(invalid_argument={})
 FIRST, RERUN = kv.PutRequest.UPDATE_RUN_FIRST, kv.PutRequest.UPDATE_RUN_RERUN
 
 
@@ -41,11 +42,32 @@ def test_a_duplicate_rerun_returns_a_read(db, node, done):
     assert node.requests["Get"][-1].at_least == [b"put"]
 
 
-@pytest.mark.parametrize(("n", "cause"), [(10, OverflowError), (5, merganser.Changed)])
-def test_a_failed_rerun_is_uncertain(db, node, done, monkeypatch, n, cause):
+@pytest.mark.parametrize(
+    ("reads", "reruns"),
+    [
+        ([count(10)], []),
+        ([REFUSED], []),
+        ([count(5)], [CHANGED]),
+        ([count(1), REFUSED], [kv.WriteReply(context=b"put", merge={"duplicate": True})]),
+    ],
+)
+def test_a_failed_rerun_resends_the_put(db, node, done, monkeypatch, reads, reruns):
     monkeypatch.setattr("merganser._update._ROUNDS_MAX", 2)
-    node.replies["Get"] = [count(0), count(n)]
-    node.replies["Put"] = [UNCERTAIN, CHANGED, CHANGED]
+    node.replies["Get"] = [count(0), *reads]
+    node.replies["Put"] = [UNCERTAIN, CHANGED, *reruns]
+    assert done(increment(db)) == {"n": 1}
+    first, *_, last = node.requests["Put"]
+    assert (last.request_id, last.value, last.update_run) == (first.request_id, first.value, FIRST)
+    assert not last.refuse_overlap
+
+
+@pytest.mark.parametrize("accepts_reruns", [False, True])
+def test_only_reruns_keep_the_check(db, node, done, accepts_reruns):
+    read = count(0)
+    read.accepts_reruns = accepts_reruns
+    node.replies["Get"] = [read]
+    node.replies["Put"] = [UNCERTAIN, REFUSED]
     with pytest.raises(merganser.Uncertain) as uncertain:
         done(increment(db))
-    assert isinstance(uncertain.value.__cause__, cause)
+    done(db.retry(uncertain.value))
+    assert [put.refuse_overlap for put in node.requests["Put"]] == [True, accepts_reruns, False]

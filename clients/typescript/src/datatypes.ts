@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { Entry } from "./entry.js";
-import { Changed, InvalidArgument, InvalidValue, ServerError } from "./errors.js";
+import { InvalidArgument, InvalidValue, ServerError, Unresolved } from "./errors.js";
 import { type Dot, State } from "./generated/merganser/v1/kv.js";
 import type { Key } from "./input.js";
 import { type Json, parseJson, stringifyJson } from "./json.js";
@@ -181,7 +181,7 @@ export class JsonDocument<T = Json> extends Handle {
       { ...options, mayDropCondition },
       "application/json",
       (entry) => {
-        if (!entry.exists) throw new Changed("the document has been deleted");
+        if (!entry.exists) throw new Unresolved("the document has been deleted");
         document = entry.json() as T;
       },
     );

@@ -169,15 +169,15 @@ export class Entry {
   /** @internal Sends the put of an update. After an earlier uncertain one, it is another attempt of that request. */
   async putChecked(value: Bytes, refuseOverlap: boolean, options: PutOptions, sending: Sending): Promise<Written> {
     const basis = refuseOverlap ? { context: this.context } : { ifUnchangedSince: this.context };
-    const write = this.#put(value, { ...options, ...basis });
-    write.put.refuseOverlap = refuseOverlap;
+    const write = this.#put(value, { ...options, ...basis, refuseOverlap });
     if (sending.earlier?.requestId) {
       write.put.requestId = sending.earlier.requestId;
       write.put.updateRun = wire.PutRequest_UpdateRun.UPDATE_RUN_RERUN;
     } else if (this.acceptsReruns) {
       write.put.updateRun = wire.PutRequest_UpdateRun.UPDATE_RUN_FIRST;
     }
-    return this.#write(write, options, sending);
+    // A rerun that is refused must fail as such, so that the update can still resend the earlier put.
+    return this.#write(write, options, { firstSent: sending.firstSent });
   }
 
   /**

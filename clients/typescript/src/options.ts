@@ -101,6 +101,8 @@ export interface PutOptions extends WriteOptions {
   renewTtl?: boolean;
   /** @internal The expiry that an update keeps. */
   expiresAtMs?: bigint;
+  /** @internal */
+  refuseOverlap?: boolean;
   contentType?: string;
 }
 

@@ -85,7 +85,7 @@ export function put(target: Target, value: Bytes, options: PutOptions & Basis): 
     ttlMs: ttlMs === undefined ? undefined : duration("ttlMs", ttlMs),
     expiresAtMs: options.expiresAtMs,
     canSendBase: false,
-    refuseOverlap: false,
+    refuseOverlap: options.refuseOverlap === true,
     updateRun: wire.PutRequest_UpdateRun.UPDATE_RUN_UNSPECIFIED,
     unlessRemoved: options.unlessRemoved === true,
     timeoutMs: 0,
@@ -195,11 +195,15 @@ export function targetOf(write: Write): Omit<Target, "mayBeRetry"> {
   return "put" in write ? write.put : "delete" in write ? write.delete : write.apply;
 }
 
+export function isRerun(write: Write): boolean {
+  return "put" in write && write.put.updateRun === wire.PutRequest_UpdateRun.UPDATE_RUN_RERUN;
+}
+
 /** Returns the context that a write replaces. The context of its reply covers it. */
 export function replacedBy(write: Write): Buffer {
   if ("apply" in write || "patch" in write) return EMPTY;
   // The reply to a duplicate rerun covers only the earlier attempt.
-  if ("put" in write && write.put.updateRun === wire.PutRequest_UpdateRun.UPDATE_RUN_RERUN) return EMPTY;
+  if (isRerun(write)) return EMPTY;
   const { context, ifUnchangedSince } = "put" in write ? write.put : write.delete;
   return context.length > 0 ? context : ifUnchangedSince;
 }

@@ -21,6 +21,7 @@ import type {
 import {
   apply,
   dropCondition,
+  isRerun,
   payloadBytes,
   quorum,
   replacedBy,
@@ -214,7 +215,7 @@ export class Store {
       link.write(attempt, "apply" in write ? "operation" : "other", (until, timeoutMs) => {
         firstSent ??= performance.now();
         // A key remembers a limited number of marked operations, so only one that may have been applied is marked.
-        const isMarked = isUncertain || (isRetry && !("apply" in write));
+        const isMarked = isUncertain || isRerun(write) || (isRetry && !("apply" in write));
         const ago = isMarked ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;
         const item = timed(message, until, timeoutMs, ago);
         if ("put" in item) return link.call(wire.KvService.put, item.put, attempt);
@@ -231,8 +232,10 @@ export class Store {
           if (error instanceof BaseNeeded && message !== write) continue;
           isUncertain ||= mayHaveApplied(typed(error));
           if (error instanceof NotEnoughReplicas) lackedReplicas++;
-          if ("put" in write && options.mayDropCondition && lackedReplicas >= CONDITION_ATTEMPTS) {
-            dropCondition(write.put);
+          if ("put" in write) {
+            // A retry could overlap with an earlier attempt, and only a rerun could go on from `Changed`.
+            if (isUncertain && !write.put.updateRun) write.put.refuseOverlap = false;
+            if (options.mayDropCondition && lackedReplicas >= CONDITION_ATTEMPTS) dropCondition(write.put);
           }
           throw error;
         }
@@ -256,6 +259,8 @@ export class Store {
     } catch (error) {
       this.session?.recordFailure(targetOf(write), [replacedBy(write)], error);
       if (!(error instanceof Uncertain)) throw error;
+      // A retry through the error cannot rerun, so an overlap would keep it uncertain forever.
+      if ("put" in write) write.put.refuseOverlap = false;
       const pending = this.#pending(write, { firstSent, onWritten });
       throw new Uncertain(error.message, { problem: error.problem, cause: error.cause, pending });
     }

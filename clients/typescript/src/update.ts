@@ -18,7 +18,7 @@ export type Round = { edit: Bytes | null } | { resolution: Bytes };
 
 /**
  * Reads a key and writes what `decide` returns, starting over if the node refuses that for a concurrent write. If the
- * last edit may not be the one that was applied, the key is read again and passed to `onReread`.
+ * last edit may not be the one that was applied, `onResult` gets the entry that is returned.
  */
 export async function update(
   keyspace: Keyspace,
@@ -26,12 +26,17 @@ export async function update(
   decide: (entry: Entry) => Promise<Round>,
   given: (PutOptions & UpdateOptions) | undefined,
   defaultContentType = "",
-  onReread?: (entry: Entry) => void,
+  onResult?: (entry: Entry) => void,
 ): Promise<Entry> {
   refuseRequestId("an update", given);
-  // The edit that may have been applied. Later ones are further attempts of its request.
-  let earlier: Uncertain | undefined;
+  // The put that a rerun has yet to replace, as another attempt of its request.
+  let earlier: { error: Uncertain; entry: Entry; options: PutOptions; isRerun: boolean } | undefined;
   let firstSent: number | undefined;
+  const reread = async ({ context }: Entry): Promise<Entry> => {
+    const current = await keyspace.get(key, { ...given, atLeast: context });
+    onResult?.(current);
+    return current;
+  };
   try {
     for (let number = 1; number <= ROUNDS_MAX; number++) {
       const began = performance.now();
@@ -41,18 +46,18 @@ export async function update(
       // Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
       options.mayDropCondition &&= "edit" in round && (entry.mergesAtWrite || entry.acceptsBase);
       if ("edit" in round) {
+        if (earlier && round.edit === null) throw new Changed("a delete cannot be an attempt of a put");
         const sent = performance.now();
         try {
-          await writeEdit(entry, round.edit, given?.ifUnchanged, options, { earlier, firstSent });
-          if (!earlier || !entry.merge?.duplicate) return entry;
-          const current = await keyspace.get(key, { ...given, atLeast: entry.context });
-          onReread?.(current);
-          return current;
+          await writeEdit(entry, round.edit, given?.ifUnchanged, options, { earlier: earlier?.error, firstSent });
+          return earlier && entry.merge?.duplicate ? await reread(entry) : entry;
         } catch (error) {
           if (error instanceof Uncertain) {
-            earlier = error;
+            const isRerun = earlier !== undefined;
+            const mayRerun = error.cause instanceof Changed && (isRerun || entry.acceptsReruns) && round.edit !== null;
+            earlier = mayRerun ? { error, entry, options, isRerun } : undefined;
+            if (!earlier) throw error;
             firstSent ??= sent;
-            if (!(error.cause instanceof Changed && entry.acceptsReruns) || round.edit === null) throw error;
           } else if (!(error instanceof Changed) || number === ROUNDS_MAX) {
             throw error;
           }
@@ -72,11 +77,19 @@ export async function update(
     }
     throw new Unresolved(`the key still had siblings after ${ROUNDS_MAX} rounds`);
   } catch (error) {
-    if (!earlier || error === earlier) throw error;
-    // Any other error would say that the update has had no effect.
-    earlier.cause = error;
-    throw earlier;
+    if (!earlier) throw error;
   }
+  // The error would say that the update has had no effect, but this put cannot be taken back.
+  const { merge } = await earlier.error.retry(earlier.options);
+  if (earlier.isRerun && merge?.duplicate) {
+    try {
+      return await reread(earlier.entry);
+    } catch {
+      // The update has taken effect all the same.
+    }
+  }
+  onResult?.(earlier.entry);
+  return earlier.entry;
 }
 
 /** Overlaps are defined only against a base, so a missing key or one with siblings gets a condition instead. */
@@ -88,8 +101,6 @@ async function writeEdit(
   sending: Sending,
 ): Promise<void> {
   if (value === null) {
-    // A delete cannot be an attempt of a put.
-    if (sending.earlier) throw sending.earlier;
     if (entry.exists) await (ifUnchanged === false ? entry.delete(options) : entry.deleteIfUnchanged(options));
   } else if (ifUnchanged === false) {
     await entry.put(value, options);

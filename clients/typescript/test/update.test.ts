@@ -7,6 +7,7 @@ import { Uncertain } from "../src/index.js";
 import { failure, found, scripted, written } from "./node.js";
 
 const CHANGED = failure({ changed: {} });
+const REFUSED = failure({ invalidArgument: {} });
 const { UPDATE_RUN_FIRST, UPDATE_RUN_RERUN } = wire.PutRequest_UpdateRun;
 
 /** Increments a number up to 10, at a node that leaves the first put uncertain and refuses its retry. */
@@ -40,9 +41,28 @@ test("a duplicate rerun returns a read", async (t) => {
   assert.equal((await increment(t, [0, 1, 1], [duplicate])).result, 1);
 });
 
-test("a declined rerun is uncertain", async (t) => {
-  await assert.rejects(
-    increment(t, [0, 10], []),
-    (error) => error instanceof Uncertain && error.cause instanceof RangeError,
-  );
+test("a failed rerun resends the put", async (t) => {
+  const declined = await increment(t, [0, 10], [written()]);
+  const refused = await increment(t, [0, 5], [REFUSED, written()]);
+  for (const { result, puts } of [declined, refused]) {
+    const { requestId, value, updateRun, refuseOverlap } = puts[puts.length - 1];
+    assert.deepEqual([requestId, value], [puts[0].requestId, puts[0].value]);
+    assert.deepEqual([result, updateRun, refuseOverlap], [1, UPDATE_RUN_FIRST, false]);
+  }
+});
+
+test("only reruns keep the check", async (t) => {
+  for (const acceptsReruns of [false, true]) {
+    const checks: boolean[] = [];
+    const replies = [failure({ uncertain: {} }), REFUSED, written()];
+    const db = await scripted(t, {
+      get: () => found(["0"], { mergesAtWrite: true, acceptsBase: true, acceptsReruns }),
+      put: (request) => replies[checks.push(request.refuseOverlap) - 1],
+    });
+    const document = db.keyspace("counts").document<number>("tea");
+    const error = await document.update(() => 1).catch((error: unknown) => error);
+    assert.ok(error instanceof Uncertain);
+    await error.retry();
+    assert.deepEqual(checks, [true, acceptsReruns, false]);
+  }
 });

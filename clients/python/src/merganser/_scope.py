@@ -84,6 +84,9 @@ class PendingWrite:
 
     async def resend(self, deadline: float | None = None) -> kv.WriteReply:
         """Like `retry`, but an error describes only the new attempts."""
+        if isinstance(self.request, kv.PutRequest):
+            # Without a rerun, an overlap would keep the put uncertain forever.
+            self.request.refuse_overlap = False
         reply = await self.scope.cluster.write(
             self.request,
             self.scope.timeout,

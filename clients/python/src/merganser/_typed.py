@@ -185,7 +185,7 @@ class Document(_View[Mode]):
             resolved: dict[str, Any] = await call_change(self._scope, choose, siblings)
             return _text_of("on_conflict", resolved, numbers)
 
-        def on_reread(entry: Entry[Any]) -> None:
+        def on_result(entry: Entry[Any]) -> None:
             nonlocal document
             document = _document(entry.value or b"{}")
 
@@ -199,7 +199,7 @@ class Document(_View[Mode]):
             default_content_type="application/json",
             may_drop_condition=if_unchanged is None,
             resolve=None if on_conflict is None else partial(resolve, on_conflict),
-            on_reread=on_reread,
+            on_result=on_result,
         )
         if on_merge is not None and written.merge is not None:
             await call_change(self._scope, on_merge, written.merge)

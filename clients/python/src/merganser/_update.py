@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
 from time import monotonic, time
 from typing import Any, TypeAlias, TypeVar
 
@@ -25,6 +27,16 @@ _ROUNDS_MAX = 100
 # The longest pause doubles this often, starting from the duration of a round.
 _DOUBLINGS_MAX = 5
 _PAUSE_MAX = 2.0
+
+
+@dataclass
+class _UncertainEdit:
+    """A put that a rerun has yet to replace, as another attempt of its request."""
+
+    error: errors.Uncertain
+    write: PendingWrite
+    entry: Entry[Any]
+    is_rerun: bool
 
 
 async def call_change(scope: Scope, change: Change[A, R], argument: A) -> R:
@@ -50,12 +62,12 @@ async def update(
     default_content_type: str = "",
     may_drop_condition: bool = False,
     resolve: Callable[[Entry[Any]], Awaitable[Data]] | None = None,
-    on_reread: Callable[[Entry[Any]], None] | None = None,
+    on_result: Callable[[Entry[Any]], None] = lambda _: None,
 ) -> Entry[Any]:
     """Reads a key and puts `change(entry)`, starting over if the node refuses that for a concurrent write.
 
     With `resolve`, siblings are first replaced with its result, so that the edit has a base. If the last
-    result of `change` may not be the one that was applied, the key is read again and passed to `on_reread`.
+    result of `change` may not be the one that was applied, `on_result` gets the entry that is returned.
     """
 
     def put_request(entry: Entry[Any], value: Data, conditional: bool | None) -> kv.PutRequest:
@@ -72,24 +84,23 @@ async def update(
             request.content_type = _common_content_type(versions) or default_content_type
         return request
 
-    # The edit that may have been applied. Later ones are further attempts of its request.
-    earlier: errors.Uncertain | None = None
+    earlier: _UncertainEdit | None = None
 
     async def put_edit(entry: Entry[Any], value: Data) -> Entry[Any]:
         request = put_request(entry, value, if_unchanged)
-        pending = None if earlier is None else earlier._pending
-        if not isinstance(pending, PendingWrite):
+        if earlier is None:
             if entry._reply.accepts_reruns and if_unchanged is not False:
                 request.update_run = kv.PutRequest.UPDATE_RUN_FIRST
             await entry._write(request)
             return entry
-        request.request_id, request.update_run = pending.request.request_id, kv.PutRequest.UPDATE_RUN_RERUN
-        written = await entry._write(request, first_sent=pending.first_sent)
-        if written.merge.duplicate:
-            entry = Entry(scope, key, await scope.get(scope.get_request(key, after=written.context)))
-            if on_reread is not None:
-                on_reread(entry)
-        return entry
+        request.request_id, request.update_run = earlier.error.request_id, kv.PutRequest.UPDATE_RUN_RERUN
+        written = await entry._write(request, first_sent=earlier.write.first_sent)
+        return await reread(entry) if written.merge.duplicate else entry
+
+    async def reread(entry: Entry[Any]) -> Entry[Any]:
+        current: Entry[Any] = Entry(scope, key, await scope.get(scope.get_request(key, after=entry.context)))
+        on_result(current)
+        return current
 
     try:
         for number in range(1, _ROUNDS_MAX + 1):
@@ -112,9 +123,11 @@ async def update(
                 try:
                     return await put_edit(entry, value)
                 except errors.Uncertain as error:
-                    earlier = error
-                    if not (error._last_was_changed and reply.accepts_reruns):
+                    was_rerun, earlier = earlier is not None, None
+                    may_rerun = error._last_was_changed and (was_rerun or reply.accepts_reruns)
+                    if not may_rerun or not isinstance(error._pending, PendingWrite):
                         raise
+                    earlier = _UncertainEdit(error, error._pending, entry, was_rerun)
                 except errors.Changed:
                     if number == _ROUNDS_MAX:
                         raise
@@ -122,11 +135,17 @@ async def update(
             longest = (monotonic() - began) * (1 << min(number, _DOUBLINGS_MAX))
             await scope.cluster.pause(min(longest, _PAUSE_MAX) * jitter())
         raise errors.Unresolved(f"the key still had siblings after {_ROUNDS_MAX} rounds")
-    except Exception as error:
-        if earlier is None or error is earlier:
+    except Exception:
+        if earlier is None:
             raise
-        # Any other error would say that the update has had no effect.
-        raise earlier from error
+    # The error would say that the update has had no effect, but this put cannot be taken back.
+    written = await earlier.write.retry(earlier.error)
+    if earlier.is_rerun and written.merge.duplicate:
+        # The update has taken effect, even if this read fails.
+        with suppress(errors.Error):
+            return await reread(earlier.entry)
+    on_result(earlier.entry)
+    return earlier.entry
 
 
 def _keep_expiry(request: kv.PutRequest, versions: list[kv.Sibling]) -> None:
