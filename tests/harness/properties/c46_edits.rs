@@ -73,8 +73,8 @@ pub struct Ledger {
     pub patched_over: BTreeSet<EditId>,
     /// The edits that an entry of the conflict log reports as discarded, and has among its inputs.
     logged: BTreeSet<EditId>,
-    /// The value that a field showed, by all its edits that the document had.
-    winners: BTreeMap<Vec<EditId>, EditId>,
+    /// The value that a field showed, by all its edits that the document had, and whether a third coordinator wrote.
+    winners: BTreeMap<Vec<EditId>, (EditId, bool)>,
 }
 
 impl Ledger {
@@ -116,13 +116,14 @@ impl Ledger {
     }
 
     /// Checks that an edit of another field does not change which edit of a field wins. This holds for two
-    /// coordinators, as in two datacenters without faults.
-    pub fn on_two_coordinators(&mut self, shown: &Document) -> Check {
+    /// coordinators, as in two datacenters without faults. If a node `may_fail_over`, there can be a third.
+    pub fn on_two_coordinators(&mut self, shown: &Document, may_fail_over: bool) -> Check {
+        let has_third = may_fail_over && self.coordinators_of(shown) > 2;
         for (field, winner) in &shown.fields {
             let rivals: Vec<EditId> =
                 shown.tally.keys().copied().filter(|edit| self.edits[edit].field == *field).collect();
-            let earlier = *self.winners.entry(rivals.clone()).or_insert(*winner);
-            if earlier != *winner {
+            let (earlier, had_third) = *self.winners.entry(rivals.clone()).or_insert((*winner, has_third));
+            if earlier != *winner && !Exemption::ThirdCoordinator.applies_if(had_third || has_third) {
                 let text =
                     format!("of the edits {rivals:?}, field {field} showed {earlier} and shows {winner}");
                 return violated("C46", text);

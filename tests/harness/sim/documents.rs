@@ -11,7 +11,6 @@ use super::rng::SeededRng;
 use super::workload::{DOCUMENTS, Memory, Plan};
 use super::world::World;
 use crate::document::{self, Document, EditId, Field};
-use crate::exemptions::Exemption;
 use crate::history::{END, History, KeyIndex, Op, OpIndex, Seen, What};
 use crate::properties::c46_edits::{self, Edit};
 use crate::properties::c57_nothing_returns::{self, Delete, Stored};
@@ -363,13 +362,10 @@ impl World {
             match &shown[..] {
                 [] => {}
                 [document] => {
-                    let ledger = &mut self.history.ledger;
-                    let check = ledger.on_two_coordinators(document);
                     // A write that times out across a partitioned WAN makes its node avoid that coordinator.
-                    let has_failed_over = check.is_err()
-                        && self.options.wan_fault_period_us > 0
-                        && ledger.coordinators_of(document) > 2;
-                    Exemption::ThirdCoordinator.excuse(check, has_failed_over)?;
+                    self.history
+                        .ledger
+                        .on_two_coordinators(document, self.options.wan_fault_period_us > 0)?;
                 }
                 _ => violated("C46", format!("op {op} is not resolved: {:?}", reply.resolution))?,
             }
