@@ -37,14 +37,6 @@ impl Uncertain {
         let (_, id) = self.pending.as_ref()?.request.key_and_id()?;
         id[..].try_into().ok().map(RequestId)
     }
-
-    /// A retry through the error cannot run an update's function, so an overlap would keep it uncertain forever.
-    pub(crate) fn drop_overlap_check(&mut self) {
-        if let Some(PendingWrite { request: WriteRequest::Plain(Request::Put(put)), .. }) = &mut self.pending
-        {
-            put.refuse_overlap = false;
-        }
-    }
 }
 
 /// Everything that is needed to send a write again.

@@ -61,9 +61,10 @@ impl Keyspace {
     /// [`Keyspace::with_conditional_updates`]. After 100 rounds this fails with [`Error::Changed`]; the timeout
     /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is exact only in an atomic keyspace.
     ///
-    /// If a put has had an unknown effect and a later round fails, even in `change`, the result is that of
-    /// [retrying](Uncertain::retry) that put. After a duplicate, read the key before the next put, because the value
-    /// of an earlier call of `change` may have been applied.
+    /// If a put has had an unknown effect and a later round fails, even in `change`, that put is resent with its
+    /// check. Unless it succeeds, the result is [`Error::Uncertain`]. [`Uncertain::retry`] drops the overlap check, so
+    /// read the key instead if `change` can decline. After a duplicate, read the key before the next put, because the
+    /// value of an earlier call of `change` may have been applied.
     pub async fn update<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -92,7 +93,8 @@ impl Keyspace {
             }
         };
         // The error would say that the update has had no effect, but this put cannot be taken back.
-        earlier.retry().await.map_err(E::from)
+        // Unlike the entry's handle, this one never drops a condition.
+        earlier.resend(self).await.map_err(E::from)
     }
 
     /// Keeps in `earlier` the uncertain put that a rerun has yet to replace, if there is one.
@@ -115,8 +117,7 @@ impl Keyspace {
             }
             match round {
                 Round::Edit(value) => match entry.put_edit(value, earlier.as_deref()).await {
-                    Err(Error::Uncertain(mut facts)) => {
-                        facts.drop_overlap_check();
+                    Err(Error::Uncertain(facts)) => {
                         let was_rerun = earlier.take().is_some();
                         let may_rerun = facts.is_changed && (was_rerun || entry.accepts_reruns);
                         if !may_rerun {

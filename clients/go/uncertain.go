@@ -50,6 +50,10 @@ func (u *UncertainError) resend(ctx context.Context) (*Written, error) {
 	if put, ok := w.message.(*pb.PutRequest); ok {
 		put.RefuseOverlap = false // Without a rerun, an overlap would keep the put uncertain forever.
 	}
+	return u.resendAs(ctx, w)
+}
+
+func (u *UncertainError) resendAs(ctx context.Context, w *write) (*Written, error) {
 	return w.finish(w.keyspace.run(ctx, writing, w.key, weight{bytes: w.size}, u.effect(), w.send))
 }
 

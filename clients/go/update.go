@@ -31,9 +31,10 @@ type updateRound struct {
 // [ErrChanged]. The client's timeout applies to each request, and the deadline of ctx to all together. Like
 // [IfUnchanged], it is exact only in an atomic keyspace.
 //
-// If a put has had an unknown effect and a later round fails, even in change, the result is that of
-// [UncertainError.Retry] for that put. After a duplicate, read the key before the next put, because the value of an
-// earlier call of change may have been applied.
+// If a put has had an unknown effect and a later round fails, even in change, that put is resent with its check.
+// Unless it succeeds, the result is an [UncertainError]. Its Retry drops the overlap check, so read the key instead if
+// change can decline. After a duplicate, read the key before the next put, because the value of an earlier call of
+// change may have been applied.
 //
 // The value keeps its expiry and its content type, unless the handle sets them.
 func (k *Keyspace) Update(ctx context.Context, key string, change func(values [][]byte) ([]byte, error)) (*Written, error) {
@@ -47,10 +48,18 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 	if err := k.refuseRequestID("an update"); err != nil {
 		return nil, err
 	}
-	written, earlier, err := k.runRounds(ctx, key, defaultContentType, decide)
-	if err != nil && earlier != nil {
-		// The error would say that the update has had no effect, but this put cannot be taken back.
-		return earlier.Retry(ctx)
+	written, earlier, failure := k.runRounds(ctx, key, defaultContentType, decide)
+	if failure == nil || earlier == nil {
+		return written, failure
+	}
+	// The error would say that the update has had no effect, but this put cannot be taken back.
+	checked := earlier.write.clone()
+	checked.keyspace = checked.keyspace.with(func(k *Keyspace) { k.mayDropCondition = false })
+	written, err := earlier.resendAs(ctx, checked)
+	if uncertain, ok := errors.AsType[*UncertainError](err); ok {
+		uncertain.write = earlier.write
+		// The failure is not wrapped, because a caller that matches it would assume that nothing was written.
+		uncertain.err.Message += "; a later round failed: " + failure.Error()
 	}
 	return written, err
 }

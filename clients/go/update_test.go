@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -38,7 +39,7 @@ func TestARerunContinuesItsRequest(t *testing.T) {
 	}
 }
 
-func TestADeclinedRerunResendsThePut(t *testing.T) {
+func TestADeclinedRerunKeepsTheCheck(t *testing.T) {
 	puts := make(chan *pb.PutRequest, 10)
 	node := &fakeNode{value: []byte("free"), merges: true, onPut: func(_ context.Context, put *pb.PutRequest) error {
 		if puts <- put; len(puts) == 1 {
@@ -56,9 +57,11 @@ func TestADeclinedRerunResendsThePut(t *testing.T) {
 		}
 		return []byte("mine"), nil
 	})
-	if runs != 2 || len(puts) != 3 || err != nil {
+	uncertain, ok := errors.AsType[*UncertainError](err)
+	if runs != 2 || len(puts) != 3 || !ok || !strings.Contains(err.Error(), "taken") {
 		t.Fatalf("%d runs, %d puts: %v", runs, len(puts), err)
 	}
+	must(uncertain.Retry(t.Context()))
 	first, _, last := <-puts, <-puts, <-puts
 	if !bytes.Equal(last.RequestId, first.RequestId) || string(last.Value) != "mine" {
 		t.Errorf("resent as %v", last)

@@ -125,6 +125,7 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         merges::an_uncertain_edit_runs_once,
         merges::a_rerun_continues_its_request,
         merges::a_failed_rerun_resends_the_put,
+        merges::a_resent_put_keeps_its_check,
         merges::a_later_retry_is_unchecked,
         merges::a_resolution_precedes_the_edit,
         merges::a_patch_is_retried,

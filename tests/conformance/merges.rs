@@ -143,7 +143,28 @@ pub(crate) async fn a_failed_rerun_resends_the_put(driver: &mut Driver, script: 
         let [_, first, _, _, last] = script.exactly()?;
         same!(last.put()?.request_id, first.put()?.request_id);
         same!(last.put()?.value, first.put()?.value);
-        same!((last.put()?.refuse_overlap, last.put()?.update_run()), (false, UpdateRun::First));
+        same!((last.put()?.refuse_overlap, last.put()?.update_run()), (true, UpdateRun::First));
+    }
+    Ok(())
+}
+
+pub(crate) async fn a_resent_put_keeps_its_check(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    for (values, refuse_overlap, condition) in [(vec![BASE], true, ""), (vec![], false, "read")] {
+        script.answer([
+            rerunnable(&values),
+            Answer::failure("lost_reply"),
+            Answer::failure("changed"),
+            rerunnable(&["not JSON"]),
+            Answer::failure("not_enough_replicas"),
+            Answer::failure("not_enough_replicas"),
+            Answer::failure("changed"),
+        ]);
+        same!(driver.code(increment()).await?, "uncertain");
+        driver.ok(json!({"op": "retry"})).await?;
+        let [.., resent, retried] = script.exactly::<8>()?;
+        same!(resent.put()?.if_unchanged_since, condition);
+        same!((resent.put()?.refuse_overlap, retried.put()?.refuse_overlap), (refuse_overlap, false));
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ from merganser.v1 import kv_pb2 as kv
 
 UNCERTAIN, CHANGED = kv.Problem(uncertain={}), kv.Problem(changed={})
 REFUSED = kv.Problem(invalid_argument={})
+DUPLICATE = kv.WriteReply(context=b"put", merge={"duplicate": True})
 FIRST, RERUN = kv.PutRequest.UPDATE_RUN_FIRST, kv.PutRequest.UPDATE_RUN_RERUN
 
 
@@ -37,28 +38,49 @@ def test_a_rerun_continues_its_request(db, node, done):
 
 def test_a_duplicate_rerun_returns_a_read(db, node, done):
     node.replies["Get"] = [count(0), count(1), count(1)]
-    node.replies["Put"] = [UNCERTAIN, CHANGED, kv.WriteReply(context=b"put", merge={"duplicate": True})]
+    node.replies["Put"] = [UNCERTAIN, CHANGED, DUPLICATE]
     assert done(increment(db)) == {"n": 1}
     assert node.requests["Get"][-1].at_least == [b"put"]
 
 
 @pytest.mark.parametrize(
-    ("reads", "reruns"),
+    ("read", "reruns", "cause"),
     [
-        ([count(10)], []),
-        ([REFUSED], []),
-        ([count(5)], [CHANGED]),
-        ([count(1), REFUSED], [kv.WriteReply(context=b"put", merge={"duplicate": True})]),
+        (count(10), [], OverflowError),
+        (REFUSED, [], merganser.InvalidArgument),
+        (count(5), [CHANGED], merganser.Changed),
     ],
 )
-def test_a_failed_rerun_resends_the_put(db, node, done, monkeypatch, reads, reruns):
+def test_a_failed_rerun_keeps_the_check(db, node, done, monkeypatch, read, reruns, cause):
     monkeypatch.setattr("merganser._update._ROUNDS_MAX", 2)
-    node.replies["Get"] = [count(0), *reads]
-    node.replies["Put"] = [UNCERTAIN, CHANGED, *reruns]
-    assert done(increment(db)) == {"n": 1}
-    first, *_, last = node.requests["Put"]
-    assert (last.request_id, last.value, last.update_run) == (first.request_id, first.value, FIRST)
-    assert not last.refuse_overlap
+    node.replies["Get"] = [count(0), read]
+    node.replies["Put"] = [UNCERTAIN, CHANGED, *reruns, CHANGED]
+    with pytest.raises(merganser.Uncertain) as uncertain:
+        done(increment(db))
+    assert isinstance(uncertain.value.__cause__, cause)
+    done(db.retry(uncertain.value))
+    first, *_, resent, retried = node.requests["Put"]
+    assert (resent.request_id, resent.value, resent.update_run) == (first.request_id, first.value, FIRST)
+    assert (resent.refuse_overlap, retried.refuse_overlap) == (True, False)
+
+
+def test_a_resent_put_keeps_its_condition(node):
+    read, too_few = count(9), kv.Problem(not_enough_replicas={})
+    read.accepts_base = False
+    node.replies["Get"] = [read, count(10), count(10)]
+    node.replies["Put"] = [UNCERTAIN, CHANGED, too_few, too_few, DUPLICATE]
+    with merganser.connect(node.address, attempts_max=3) as db:
+        assert increment(db) == {"n": 10}
+    assert [put.if_unchanged_since for put in node.requests["Put"]] == [b"read"] * 5
+
+
+@pytest.mark.parametrize("second", [5, 10])
+def test_an_unread_duplicate_is_uncertain(db, node, done, second):
+    node.replies["Get"] = [count(0), count(second), REFUSED]
+    node.replies["Put"] = [UNCERTAIN, CHANGED, DUPLICATE]
+    with pytest.raises(merganser.Uncertain) as uncertain:
+        done(increment(db))
+    assert isinstance(uncertain.value.__cause__, merganser.InvalidArgument)
 
 
 @pytest.mark.parametrize("accepts_reruns", [False, True])

@@ -56,6 +56,8 @@ export interface CallOptions {
   traceparent?: string;
   /** @internal A put goes on without its condition when R primaries cannot check it. */
   mayDropCondition?: boolean;
+  /** @internal A retry through `Uncertain` keeps the put's overlap check. */
+  keepsCheck?: boolean;
   /** @internal One attempt may take all the time, because the node is expected to work that long. */
   isSlow?: boolean;
   /** @internal The request skips the queue, and makes any number of attempts of at most this length. */

@@ -259,8 +259,6 @@ export class Store {
     } catch (error) {
       this.session?.recordFailure(targetOf(write), [replacedBy(write)], error);
       if (!(error instanceof Uncertain)) throw error;
-      // A retry through the error cannot rerun, so an overlap would keep it uncertain forever.
-      if ("put" in write) write.put.refuseOverlap = false;
       const pending = this.#pending(write, { firstSent, onWritten });
       throw new Uncertain(error.message, { problem: error.problem, cause: error.cause, pending });
     }
@@ -276,7 +274,11 @@ export class Store {
     const { key, sortKey, requestId } = targetOf(write);
     return {
       requestId,
-      retry: (earlier, options) => this.write(write, this.options(options), { ...sending, earlier }),
+      retry: (earlier, options) => {
+        // Without a rerun, an overlap would keep the put uncertain forever.
+        if ("put" in write && !options.keepsCheck) write.put.refuseOverlap = false;
+        return this.write(write, this.options(options), { ...sending, earlier });
+      },
       outcome: (dot, options) => this.outcome({ key, sortKey }, dot ? { dot } : { requestId }, this.options(options)),
     };
   }

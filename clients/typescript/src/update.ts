@@ -30,14 +30,9 @@ export async function update(
 ): Promise<Entry> {
   refuseRequestId("an update", given);
   // The put that a rerun has yet to replace, as another attempt of its request.
-  let earlier: { error: Uncertain; entry: Entry; options: PutOptions; isRerun: boolean } | undefined;
+  let earlier: { error: Uncertain; entry: Entry; options: PutOptions } | undefined;
   let firstSent: number | undefined;
-  const reread = async ({ context }: Entry): Promise<Entry> => {
-    const current = await keyspace.get(key, { ...given, atLeast: context });
-    onResult?.(current);
-    return current;
-  };
-  try {
+  const runRounds = async (): Promise<Entry> => {
     for (let number = 1; number <= ROUNDS_MAX; number++) {
       const began = performance.now();
       const entry = await keyspace.get(key, given);
@@ -50,12 +45,12 @@ export async function update(
         const sent = performance.now();
         try {
           await writeEdit(entry, round.edit, given?.ifUnchanged, options, { earlier: earlier?.error, firstSent });
-          return earlier && entry.merge?.duplicate ? await reread(entry) : entry;
+          return entry;
         } catch (error) {
           if (error instanceof Uncertain) {
             const isRerun = earlier !== undefined;
             const mayRerun = error.cause instanceof Changed && (isRerun || entry.acceptsReruns) && round.edit !== null;
-            earlier = mayRerun ? { error, entry, options, isRerun } : undefined;
+            earlier = mayRerun ? { error, entry, options } : undefined;
             if (!earlier) throw error;
             firstSent ??= sent;
           } else if (!(error instanceof Changed) || number === ROUNDS_MAX) {
@@ -76,20 +71,31 @@ export async function update(
       await wait(Math.random() * Math.min(longestMs, PAUSE_MAX_MS), options.signal);
     }
     throw new Unresolved(`the key still had siblings after ${ROUNDS_MAX} rounds`);
-  } catch (error) {
-    if (!earlier) throw error;
-  }
-  // The error would say that the update has had no effect, but this put cannot be taken back.
-  const { merge } = await earlier.error.retry(earlier.options);
-  if (earlier.isRerun && merge?.duplicate) {
+  };
+  let result: Entry;
+  try {
+    result = await runRounds();
+  } catch (cause) {
+    if (!earlier) throw cause;
+    // The error would say that the update has had no effect, but this put cannot be taken back.
     try {
-      return await reread(earlier.entry);
-    } catch {
-      // The update has taken effect all the same.
+      await earlier.error.retry({ ...earlier.options, keepsCheck: true, mayDropCondition: false });
+    } catch (error) {
+      if (error instanceof Uncertain) error.cause = cause;
+      throw error;
     }
+    result = earlier.entry;
   }
-  onResult?.(earlier.entry);
-  return earlier.entry;
+  if (!earlier) return result;
+  try {
+    if (result.merge?.duplicate) result = await keyspace.get(key, { ...given, atLeast: result.context });
+    onResult?.(result);
+    return result;
+  } catch (cause) {
+    // It is unknown which value was applied, and any other error would say that none was.
+    earlier.error.cause = cause;
+    throw earlier.error;
+  }
 }
 
 /** Overlaps are defined only against a base, so a missing key or one with siblings gets a condition instead. */

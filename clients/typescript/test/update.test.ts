@@ -3,11 +3,12 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import * as wire from "../src/generated/merganser/v1/kv.js";
-import { Uncertain } from "../src/index.js";
+import { InvalidArgument, Uncertain } from "../src/index.js";
 import { failure, found, scripted, written } from "./node.js";
 
 const CHANGED = failure({ changed: {} });
 const REFUSED = failure({ invalidArgument: {} });
+const DUPLICATE = { ...written(), merge: wire.WriteMerge.create({ duplicate: true }) };
 const { UPDATE_RUN_FIRST, UPDATE_RUN_RERUN } = wire.PutRequest_UpdateRun;
 
 /** Increments a number up to 10, at a node that leaves the first put uncertain and refuses its retry. */
@@ -15,14 +16,19 @@ async function increment(t: TestContext, reads: number[], reruns: object[]) {
   const puts: wire.PutRequest[] = [];
   const replies = [failure({ uncertain: {} }), CHANGED, ...reruns];
   const db = await scripted(t, {
-    get: () => found([String(reads.shift())], { mergesAtWrite: true, acceptsBase: true, acceptsReruns: true }),
+    get: () =>
+      reads.length === 0
+        ? REFUSED
+        : found([String(reads.shift())], { mergesAtWrite: true, acceptsBase: true, acceptsReruns: true }),
     put: (request) => replies[puts.push(request) - 1],
   });
   const document = db.keyspace("counts").document<number>("tea");
-  const result = await document.update((count = 0) => {
-    if (count >= 10) throw new RangeError("full");
-    return count + 1;
-  });
+  const result = await document
+    .update((count = 0) => {
+      if (count >= 10) throw new RangeError("full");
+      return count + 1;
+    })
+    .catch((error: unknown) => error);
   return { result, puts };
 }
 
@@ -37,17 +43,29 @@ test("a rerun continues its request", async (t) => {
 });
 
 test("a duplicate rerun returns a read", async (t) => {
-  const duplicate = { ...written(), merge: wire.WriteMerge.create({ duplicate: true }) };
-  assert.equal((await increment(t, [0, 1, 1], [duplicate])).result, 1);
+  assert.equal((await increment(t, [0, 1, 1], [DUPLICATE])).result, 1);
 });
 
-test("a failed rerun resends the put", async (t) => {
-  const declined = await increment(t, [0, 10], [written()]);
-  const refused = await increment(t, [0, 5], [REFUSED, written()]);
-  for (const { result, puts } of [declined, refused]) {
-    const { requestId, value, updateRun, refuseOverlap } = puts[puts.length - 1];
-    assert.deepEqual([requestId, value], [puts[0].requestId, puts[0].value]);
-    assert.deepEqual([result, updateRun, refuseOverlap], [1, UPDATE_RUN_FIRST, false]);
+test("a failed rerun keeps the check", async (t) => {
+  const declined = { ...(await increment(t, [0, 10], [CHANGED, written()])), cause: RangeError };
+  const refused = { ...(await increment(t, [0, 5], [REFUSED, CHANGED, written()])), cause: InvalidArgument };
+  for (const { result, puts, cause } of [declined, refused]) {
+    assert.ok(result instanceof Uncertain && result.cause instanceof cause);
+    await result.retry();
+    const [resent, retried] = puts.slice(-2);
+    assert.deepEqual([resent.requestId, resent.value], [puts[0].requestId, puts[0].value]);
+    assert.deepEqual([resent.updateRun, resent.refuseOverlap, retried.refuseOverlap], [UPDATE_RUN_FIRST, true, false]);
+  }
+});
+
+test("an applied put succeeds although its rerun declines", async (t) => {
+  assert.equal((await increment(t, [9, 10, 10], [DUPLICATE])).result, 10);
+});
+
+test("an unread duplicate is uncertain", async (t) => {
+  for (const second of [5, 10]) {
+    const { result } = await increment(t, [0, second], [DUPLICATE]);
+    assert.ok(result instanceof Uncertain && result.cause instanceof InvalidArgument);
   }
 });
 

@@ -75,23 +75,23 @@ class PendingWrite:
     first_sent: float
     on_written: Callable[[kv.WriteReply], None] | None
 
-    async def retry(self, earlier: errors.Uncertain) -> kv.WriteReply:
+    async def retry(self, earlier: errors.Uncertain, *, keep_check: bool = False) -> kv.WriteReply:
         try:
-            return await self.resend()
+            return await self.resend(keep_check=keep_check)
         except errors.Error as error:
             # The earlier call may have taken effect, which only a conclusive `Changed` rules out.
             raise self.attach(write_outcome([earlier, error])) from None
 
-    async def resend(self, deadline: float | None = None) -> kv.WriteReply:
+    async def resend(self, deadline: float | None = None, *, keep_check: bool = False) -> kv.WriteReply:
         """Like `retry`, but an error describes only the new attempts."""
-        if isinstance(self.request, kv.PutRequest):
+        if isinstance(self.request, kv.PutRequest) and not keep_check:
             # Without a rerun, an overlap would keep the put uncertain forever.
             self.request.refuse_overlap = False
         reply = await self.scope.cluster.write(
             self.request,
             self.scope.timeout,
             self.first_sent,
-            may_drop_condition=self.scope.may_drop_condition,
+            may_drop_condition=self.scope.may_drop_condition and not keep_check,
             deadline=deadline or self.scope.deadline(),
         )
         self.scope.record_write(self.request, reply)

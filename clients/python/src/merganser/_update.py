@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from time import monotonic, time
 from typing import Any, TypeAlias, TypeVar
@@ -36,7 +35,6 @@ class _UncertainEdit:
     error: errors.Uncertain
     write: PendingWrite
     entry: Entry[Any]
-    is_rerun: bool
 
 
 async def call_change(scope: Scope, change: Change[A, R], argument: A) -> R:
@@ -86,21 +84,13 @@ async def update(
 
     earlier: _UncertainEdit | None = None
 
-    async def put_edit(entry: Entry[Any], value: Data) -> Entry[Any]:
+    async def put_edit(entry: Entry[Any], value: Data) -> None:
         request = put_request(entry, value, if_unchanged)
-        if earlier is None:
-            if entry._reply.accepts_reruns and if_unchanged is not False:
-                request.update_run = kv.PutRequest.UPDATE_RUN_FIRST
-            await entry._write(request)
-            return entry
-        request.request_id, request.update_run = earlier.error.request_id, kv.PutRequest.UPDATE_RUN_RERUN
-        written = await entry._write(request, first_sent=earlier.write.first_sent)
-        return await reread(entry) if written.merge.duplicate else entry
-
-    async def reread(entry: Entry[Any]) -> Entry[Any]:
-        current: Entry[Any] = Entry(scope, key, await scope.get(scope.get_request(key, after=entry.context)))
-        on_result(current)
-        return current
+        if earlier is not None:
+            request.request_id, request.update_run = earlier.error.request_id, kv.PutRequest.UPDATE_RUN_RERUN
+        elif entry._reply.accepts_reruns and if_unchanged is not False:
+            request.update_run = kv.PutRequest.UPDATE_RUN_FIRST
+        await entry._write(request, first_sent=earlier.write.first_sent if earlier else None)
 
     try:
         for number in range(1, _ROUNDS_MAX + 1):
@@ -121,31 +111,40 @@ async def update(
                     entry = Entry(scope.with_optional_conditions(), key, reply)
                 value = await change(entry)
                 try:
-                    return await put_edit(entry, value)
+                    await put_edit(entry, value)
+                    break
                 except errors.Uncertain as error:
                     was_rerun, earlier = earlier is not None, None
                     may_rerun = error._last_was_changed and (was_rerun or reply.accepts_reruns)
                     if not may_rerun or not isinstance(error._pending, PendingWrite):
                         raise
-                    earlier = _UncertainEdit(error, error._pending, entry, was_rerun)
+                    earlier = _UncertainEdit(error, error._pending, entry)
                 except errors.Changed:
                     if number == _ROUNDS_MAX:
                         raise
             # Rounds collide when they overlap in time, so the pause is a random multiple of their duration.
             longest = (monotonic() - began) * (1 << min(number, _DOUBLINGS_MAX))
             await scope.cluster.pause(min(longest, _PAUSE_MAX) * jitter())
-        raise errors.Unresolved(f"the key still had siblings after {_ROUNDS_MAX} rounds")
-    except Exception:
+        else:
+            raise errors.Unresolved(f"the key still had siblings after {_ROUNDS_MAX} rounds")
+    except Exception as failure:
         if earlier is None:
             raise
-    # The error would say that the update has had no effect, but this put cannot be taken back.
-    written = await earlier.write.retry(earlier.error)
-    if earlier.is_rerun and written.merge.duplicate:
-        # The update has taken effect, even if this read fails.
-        with suppress(errors.Error):
-            return await reread(earlier.entry)
-    on_result(earlier.entry)
-    return earlier.entry
+        # The error would say that the update has had no effect, but this put cannot be taken back.
+        try:
+            await earlier.write.retry(earlier.error, keep_check=True)
+        except errors.Uncertain as error:
+            raise error from failure
+        entry = earlier.entry
+    if earlier is not None:
+        try:
+            if entry.merge is not None and entry.merge.duplicate:
+                entry = Entry(scope, key, await scope.get(scope.get_request(key, after=entry.context)))
+            on_result(entry)
+        except Exception as failure:
+            # It is unknown which value was applied, and any other error would say that none was.
+            raise earlier.error from failure
+    return entry
 
 
 def _keep_expiry(request: kv.PutRequest, versions: list[kv.Sibling]) -> None:
