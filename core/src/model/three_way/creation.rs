@@ -2,7 +2,7 @@
 //!
 //! A hash does not show which writes it stands for. But it cannot stand for a write that was made after its era began.
 
-use crate::model::version::{DotSet, Lineage, Past, Siblings};
+use crate::model::version::{DotSet, Lineage, Past, SKEW_MS_MAX, Siblings};
 
 /// Returns whether `created` shares no write with `hashed`. Both are lineages of versions in `state`, which have these
 /// `pasts`.
@@ -23,9 +23,11 @@ pub(super) fn is_independent(state: &Siblings, pasts: &[Past], created: &Lineage
             later_edits.extend(past.edits.iter());
         }
     }
-    // Clocks differ, and an edit may have been sent to both sides, so the times alone are not enough.
+    // An edit that was sent to both sides is shared, whatever its time.
     for past in pasts.iter().filter(|past| past.ancestors()[0].lineage.within(hashed)) {
-        later_edits.retain(|edit| edit.at.0 > era_began_by && !past.edits.contains(edit.id));
+        later_edits.retain(|edit| {
+            edit.at.0.saturating_sub(SKEW_MS_MAX) > era_began_by && !past.edits.contains(edit.id)
+        });
     }
 
     let mut later = DotSet::new();

@@ -24,7 +24,8 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     // change with every unrelated write. Blind puts continue no chain, so they follow in the order of time.
     versions.sort_by_key(|(past, version)| {
         let own = &past.ancestors()[0];
-        (own.lineage.follows_merge(), is_blind(past, version).then_some(own.stamp), own.dot)
+        let is_blind = is_blind(past, version);
+        (own.lineage.follows_merge() && !is_blind, is_blind.then_some(own.stamp), own.dot)
     });
     if mutant!(mutant, NewestIsTrunk) {
         versions.sort_by_key(|(_, version)| Reverse(version.stamp));
@@ -126,6 +127,8 @@ fn restore(pasts: &mut [Past], (version, index): Place) -> Option<PluginSibling>
 }
 
 fn is_blind(past: &Past, version: &Version) -> bool {
-    let [own] = past.ancestors() else { return false };
-    own.edit.is_none_or(|edit| Some(edit.id) == version.request.map(EditId::of_blind_put))
+    match past.ancestors()[0].edit {
+        Some(edit) => Some(edit.id) == version.request.map(EditId::of_blind_put),
+        None => past.ancestors().len() == 1,
+    }
 }

@@ -103,9 +103,9 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
         if awaited.is_empty() {
             continue;
         }
-        // A client may have merged the siblings that were waiting. Its step would start from their join.
+        // Two clients may each have merged the siblings that were waiting. Their base would be the join of those.
         if version.requests().any(|write| state.seen().has_retry_of(write.mark))
-            && Past::of(*dot, version).puts_without_base().any(|put| !is_in_all(state, put))
+            && has_concurrent_resolutions(state)
         {
             return true;
         }
@@ -128,8 +128,11 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
     false
 }
 
-fn is_in_all(state: &Siblings, write: Dot) -> bool {
-    state.values().all(|(dot, version)| Lineage::of_version(*dot, version).dots.contains(write))
+/// Returns whether no version has all the puts without a base. Such a version could be the trunk.
+fn has_concurrent_resolutions(state: &Siblings) -> bool {
+    let pasts = Vec::from_iter(state.values().map(|(dot, version)| Past::of(*dot, version)));
+    let puts = Vec::from_iter(pasts.iter().flat_map(Past::puts_without_base));
+    !pasts.iter().any(|past| puts.iter().all(|put| past.ancestors()[0].lineage.dots.contains(*put)))
 }
 
 fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {

@@ -12,7 +12,7 @@ use crate::base::id::Dot;
 pub(crate) struct MissingOriginal {
     pub(crate) writes: DotSet,
     /// A version of the document that may have replaced it.
-    successor: Option<Dot>,
+    pub(crate) successor: Option<Dot>,
 }
 
 impl Siblings {
@@ -66,13 +66,7 @@ impl Siblings {
         let mut lineages = self.values().map(|(dot, version)| Lineage::of_version(*dot, version));
         let edit = lineages
             .find(|it| it.hashed_era().is_some() && !it.dots.intersection(&original.writes).is_empty());
-        let hidden = self.redundant_dots();
         for (dot, version) in &mut versions {
-            // A first attempt would be redundant in this state. The write-back would then find nothing to join, and
-            // leave the stored siblings as they are.
-            if version.unreceived().is_some() && !hidden.contains(dot) {
-                version.request = None;
-            }
             let Some(ancestry) = &mut version.ancestry else { continue };
             if original.successor == Some(*dot) {
                 ancestry.lineage.dots.join(&original.writes);

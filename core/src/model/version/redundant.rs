@@ -8,7 +8,7 @@
 //! result would depend on the order of merges. It stays until a write replaces it. Everything that interprets a state
 //! uses [`Siblings::visible`] instead. See `docs/decisions/ancestors.md`.
 
-use super::{Lineage, RequestMark, SeenRequests, Siblings, Version};
+use super::{DotSet, Lineage, RequestMark, SeenRequests, Siblings, Version};
 use crate::base::id::Dot;
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ impl Siblings {
         if self.len() < 2 || !self.iter().any(|(_, version)| version.lists_requests()) {
             return Vec::new();
         }
-        let mut remaining = Vec::from_iter(self.iter().map(Candidate::of));
+        let mut remaining = Vec::from_iter(self.iter().map(|entry| Candidate::of(entry, self)));
         remaining.sort_by_key(|candidate| candidate.version.stamp);
         let mut redundant = remove(&mut remaining, |candidate, others| {
             others.iter().any(|other| {
@@ -79,15 +79,22 @@ struct Candidate<'a> {
     version: &'a Version,
     lineage: Lineage,
     unreceived: SeenRequests,
+    /// The writes of a deleted and collected document on which the version builds.
+    collected: DotSet,
 }
 
-impl Candidate<'_> {
-    fn of((dot, version): &(Dot, Version)) -> Candidate<'_> {
+impl<'a> Candidate<'a> {
+    fn of((dot, version): &'a (Dot, Version), state: &Siblings) -> Candidate<'a> {
+        let collected = match version.unreceived() {
+            Some(writes) => writes.intersection(state.seen()).minus(&state.received_by_versions()),
+            None => DotSet::new(),
+        };
         Candidate {
             dot: *dot,
             version,
             lineage: Lineage::of_version(*dot, version),
             unreceived: version.unreceived_requests(),
+            collected,
         }
     }
 
@@ -99,6 +106,13 @@ impl Candidate<'_> {
         let mut rest = self.lineage.clone();
         for write in self.version.requests().filter(|write| is_duplicate(write.mark)) {
             rest.dots = rest.dots.minus(&write.span());
+        }
+        // The retry of a stale put has added only its own change to a successor, so no sibling has its original.
+        let had_writes = !rest.dots.is_empty();
+        rest.dots = rest.dots.minus(&self.collected);
+        // A hashed era was collected with those writes. An editor's era is in its merge, which this has not replaced.
+        if rest.dots.is_empty() && (had_writes || rest.follows_merge()) {
+            rest.era = None;
         }
         // An empty lineage lies within any era. But an editor's version needs the very attempt that it follows.
         if rest == Lineage::default() && !others.iter().any(|it| it.lineage.starts_within(&self.lineage.dots))

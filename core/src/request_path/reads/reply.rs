@@ -92,6 +92,15 @@ impl Reads {
                             .push(Action::Search(read.into_pre_read_result(), original.writes));
                     }
                     read.merged = KeyState::Causal(all.with_deleted(&original));
+                    // The stale put may turn out to be an abandoned attempt. Readers wait for a write-back all the same.
+                    let left = view::of_siblings(&read.target, &read.live()).siblings;
+                    if let ([only], Some(_)) = (&left[..], original.successor)
+                        && let Some(value) = only.content.clone()
+                    {
+                        let Some(read) = self.finish(ctx, op) else { return };
+                        let answer = PluginAnswer::Keep { value, content_type: None, report: None };
+                        return self.actions.push(Action::Resolved(read.into_pre_read_result(), answer));
+                    }
                 }
                 Want::Resolved
             }

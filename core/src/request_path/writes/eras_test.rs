@@ -3,6 +3,7 @@
 use super::document_scene_test::*;
 use crate::base::mutant::Mutant;
 use crate::model::request::{Basis, Operation};
+use crate::model::storage_key;
 use crate::model::version::{Era, KeyState, Lineage};
 
 #[test]
@@ -102,15 +103,26 @@ fn blind_put_continues_the_era() {
     assert_eq!(era(scene), before);
 }
 
-/// Like [`begin_era`], but node 2 is cut off and has never had the document.
+#[test]
+fn later_blind_put_wins_in_an_era() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    begin_era(scene);
+    scene.set_links(false);
+    for (node, value) in [(1, "x=1"), (2, "x=2 y=1"), (1, "y=2")] {
+        let blind = scene.put(value, Basis::Blind, None, None);
+        scene.send(node, &blind);
+    }
+    assert_eq!(scene.heal(), "id=1 n=20 x=2 y=2");
+}
+
+/// Like [`begin_era`], but node 2 is cut off and lacks the document.
 fn begin_era_without_node(scene: &mut Scene) {
     begin_era(scene);
-    scene.delete(0);
-    let mut ada = scene.read(0);
-    scene.await_collection();
+    scene.update(0, "id=2 n=");
     scene.cut_off(2);
-    scene.save(0, &mut ada, "id=2");
-    assert!(era(scene).is_some());
+    scene.cluster.run_for(1_000);
+    scene.cluster.disks[2].retain(|key, _| storage_key::parse_object(key).is_none());
+    assert_eq!(scene.read(2).document, GONE);
 }
 
 #[test]

@@ -284,28 +284,45 @@ fn stale_put_of_an_era_edits_the_successor() {
     assert_eq!(scene.heal(), "ben=1 note=2 title=new");
 }
 
+/// Stores a stale put of a collected document at `a`, which is cut off, and retries it beside a successor at `b`.
+fn retry_stale_put(scene: &mut Scene, [a, b, _]: [usize; 3], was_merged: bool, restarts: bool) {
+    scene.update(a, "item=old title=old");
+    let mut ada = scene.read(a);
+    if was_merged {
+        scene.update(a, "ben=1");
+        scene.save(a, &mut ada, "cy=1");
+    }
+    scene.delete(b);
+    scene.await_collection();
+    for node in (0..3).filter(|_| restarts) {
+        scene.cluster.boot(node);
+        scene.cluster.run_for(3_000);
+    }
+    scene.cut_off(a);
+    scene.update(b, "title=new");
+    let put = scene.edit(&ada, "note=1");
+    scene.send(a, &put);
+    scene.retry(b, &put);
+}
+
 #[test]
-fn retried_stale_put_edits_the_successor_once() {
+fn retried_stale_put_edits_the_successor() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    for was_merged in [false, true] {
-        check(settings.clone(), "ada=1 title=new", &[], |scene, [a, b, _]| {
-            scene.update(a, "item=old title=old");
-            let mut ada = scene.read(a);
-            if was_merged {
-                scene.update(a, "ben=1");
-                scene.save(a, &mut ada, "cy=1");
-            }
-            scene.delete(b);
-            scene.await_collection();
-            scene.cut_off(a);
-            scene.update(b, "title=new");
-            let put = scene.edit(&ada, "ada=1 note=1");
-            scene.send(a, &put);
-            scene.retry(b, &put);
+    for (was_merged, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
+        check(settings.clone(), "note=1 title=new", &[], |scene, nodes| {
+            retry_stale_put(scene, nodes, was_merged, restarts);
             scene.heal();
             scene.cluster.run_for(5_000);
-            assert_eq!(scene.read(b).document, "ada=1 note=1 title=new");
-            scene.update(b, "note=");
+        });
+    }
+}
+
+#[test]
+fn abandoned_stale_put_undoes_no_delete() {
+    for (was_merged, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
+        check(merge_at_write(), GONE, &[], |scene, nodes| {
+            retry_stale_put(scene, nodes, was_merged, restarts);
+            scene.delete(nodes[1]);
         });
     }
 }
