@@ -525,7 +525,8 @@ impl World {
                 let state = self.final_state(key).joined;
                 let live = state.live_at(END).live_dots();
                 c46_edits::at_end(&self.history, key, &shown, &live)?;
-                if shown.len() > 1 {
+                // A write-back may have resolved the key since that read.
+                if shown.len() > 1 && live.len() > 1 {
                     self.trace_versions(key);
                     c57_nothing_returns::on_unresolved_at_end(&self.history, key, &state.live_at(END))?;
                 }
