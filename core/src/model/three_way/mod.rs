@@ -152,6 +152,9 @@ impl Search<'_> {
         if latest.is_empty() || (!is_complete && !mutant!(self.mutant, OlderBaseServes)) {
             return None;
         }
+        if resends::may_count_twice(self.state, &latest) {
+            return None;
+        }
         self.calls_left = self.calls_left.checked_sub(latest.len() - 1)?;
         let mut found: Vec<_> =
             latest.into_iter().map(|lineage| self.sibling(lineage)).collect::<Option<_>>()?;

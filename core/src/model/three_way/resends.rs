@@ -2,7 +2,7 @@
 
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
-use crate::model::version::{Lineage, Past, Siblings, StoredRequest};
+use crate::model::version::{DotSet, Lineage, Past, Siblings, StoredRequest};
 
 /// The size of the hash table that finds repeated ids. With more buckets, fewer writes remain to be sorted.
 const BUCKETS_PER_WRITE: usize = 4;
@@ -103,12 +103,6 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
         if awaited.is_empty() {
             continue;
         }
-        // Two clients may each have merged the siblings that were waiting. Their base would be the join of those.
-        if version.requests().any(|write| state.seen().has_retry_of(write.mark))
-            && has_concurrent_resolutions(state)
-        {
-            return true;
-        }
         let named = version.unreceived_requests();
         let is_in_doubt = |write: StoredRequest| {
             // A context names the request, but not which of the awaited writes is its copy.
@@ -120,7 +114,11 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
                 && !version.requests().any(|own| own.mark.request() == write.mark.request())
         };
         for (dot, other) in state.values() {
-            if !awaited.within(&Lineage::of_version(*dot, other).dots) && other.requests().any(is_in_doubt) {
+            let writes = Lineage::of_version(*dot, other).dots;
+            // Clients can also have brought both attempts here, each from another node.
+            let may_await_other_copy =
+                state.seen().first_attempts() > 0 && !writes.minus(&received).within(&awaited);
+            if !awaited.within(&writes) && (may_await_other_copy || other.requests().any(is_in_doubt)) {
                 return true;
             }
         }
@@ -128,11 +126,14 @@ pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
     false
 }
 
-/// Returns whether no version has all the puts without a base. Such a version could be the trunk.
-fn has_concurrent_resolutions(state: &Siblings) -> bool {
-    let pasts = Vec::from_iter(state.values().map(|(dot, version)| Past::of(*dot, version)));
-    let puts = Vec::from_iter(pasts.iter().flat_map(Past::puts_without_base));
-    !pasts.iter().any(|past| puts.iter().all(|put| past.ancestors()[0].lineage.dots.contains(*put)))
+/// Returns whether a virtual base could count an edit twice, because some of its `inputs` have a write that has not
+/// arrived, and that may be an attempt of a retried one. The merge would take the surplus for a removal.
+pub(super) fn may_count_twice(state: &Siblings, inputs: &[&Lineage]) -> bool {
+    if state.seen().first_attempts() == 0 {
+        return false;
+    }
+    let awaited = DotSet::union(inputs.iter().map(|input| &input.dots)).minus(&state.received());
+    inputs.iter().any(|input| !awaited.within(&input.dots))
 }
 
 fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {

@@ -8,6 +8,7 @@
 //!   starts from a merge of the siblings that its client saw.
 //! - An edit with several copies is applied after the writes that precede any of them, so none of those undoes it.
 
+use super::resends::may_count_twice;
 use super::runs::History;
 use super::{Place, Resends, winners_can_differ};
 use crate::base::id::Dot;
@@ -108,6 +109,7 @@ pub(super) fn find(
 
 /// The values that the live versions keep, including their own.
 struct Kept<'a> {
+    state: &'a Siblings,
     pasts: &'a [Past],
     by_lineage: BTreeMap<&'a Lineage, Vec<Place>>,
     /// For each version to join, its value and those that it descends from, earliest first.
@@ -121,7 +123,7 @@ struct Kept<'a> {
 }
 
 impl<'a> Kept<'a> {
-    fn of(state: &Siblings, pasts: &'a [Past]) -> Kept<'a> {
+    fn of(state: &'a Siblings, pasts: &'a [Past]) -> Kept<'a> {
         let mut by_lineage: BTreeMap<&Lineage, Vec<Place>> = BTreeMap::new();
         for (version, past) in pasts.iter().enumerate() {
             for (index, ancestor) in past.ancestors().iter().enumerate() {
@@ -133,7 +135,7 @@ impl<'a> Kept<'a> {
         let abandoned = state.requests().filter(|write| state.seen().contains(write.mark.dot()));
         let abandoned = abandoned.map(|write| write.dot).collect();
         let without_base = pasts.iter().flat_map(Past::puts_without_base).collect();
-        Kept { pasts, by_lineage, chains, abandoned, without_base, deleted: deleted_merges(state) }
+        Kept { state, pasts, by_lineage, chains, abandoned, without_base, deleted: deleted_merges(state) }
     }
 
     fn at(&self, (version, index): Place) -> &'a Ancestor {
@@ -212,7 +214,7 @@ impl<'a> Kept<'a> {
         for input in others {
             let right = &self.at(*input).lineage;
             let common = left.intersection(right)?;
-            if resends.would_repeat(&common, &left, right) {
+            if resends.would_repeat(&common, &left, right) || may_count_twice(self.state, &[&left, right]) {
                 return None;
             }
             bases.push(match self.find(&common, input.0) {

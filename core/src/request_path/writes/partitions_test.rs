@@ -456,6 +456,17 @@ fn editor_brings_a_first_attempt_before_its_retry() {
 }
 
 #[test]
+fn editors_bring_both_attempts_to_a_third_node() {
+    check(merge_at_write(), "ben=2 id=1", &[Mutant::JoinsUnreceivedAttempt], |scene, nodes @ [a, b, c]| {
+        retry_elsewhere(scene, nodes, &["tea=1"]);
+        let (mut ada, mut ben) = (scene.read(a), scene.read(b));
+        scene.save(c, &mut ada, "tea=");
+        scene.save(c, &mut ben, "ben=1");
+        scene.save(c, &mut ben, "ben=2");
+    });
+}
+
+#[test]
 fn merged_editor_brings_a_first_attempt() {
     check(merge_at_write(), "ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
         let ada = scene.split_at("id=1");
