@@ -37,8 +37,7 @@ pub(crate) fn bases(
         let must_wait = (resends::may_lack_a_copy(state) && !mutant!(mutant, JoinsUnreceivedAttempt))
             || (state.awaits_original() && !mutant!(mutant, AwaitsCollectedWrites));
         if must_wait {
-            // A plugin may merge without a base, so it gets a replay that cannot start.
-            return vec![Base::Replay { siblings: Vec::new(), bases: vec![Base::Lost], is_guess: false }];
+            return postponed();
         }
         if let Some(replay) = replay::plan(state, shown, mutant) {
             return vec![replay];
@@ -63,9 +62,20 @@ pub(crate) fn bases(
     let attempts = edits.with_attempts(state, mutant);
     // A keyspace that merges at read has no edit ids.
     let resends = if settings.merge_at_write { edits } else { attempts.clone() };
-    let bases =
-        Search { state, pasts, resends, attempts, places: &places, calls_left: INNER_CALLS_MAX, mutant }
-            .bases(lineages);
+    let mut search = Search {
+        state,
+        pasts,
+        resends,
+        attempts,
+        places: &places,
+        calls_left: INNER_CALLS_MAX,
+        must_wait: false,
+        mutant,
+    };
+    let bases = search.bases(lineages);
+    if search.must_wait && settings.merge_at_write {
+        return postponed();
+    }
     // A merge by common ancestors spans all joins since then. A conflict with a delete is logged in any case.
     let joins_values = shown.len() > 1 && shown.iter().all(|sibling| sibling.content.is_some());
     if settings.merge_at_write
@@ -76,6 +86,11 @@ pub(crate) fn bases(
         return vec![Base::Replay { siblings: shown.to_vec(), bases, is_guess: true }];
     }
     bases
+}
+
+/// Returns a replay that cannot start. A lost base would not do, because a plugin may merge without one.
+fn postponed() -> Vec<Base> {
+    vec![Base::Replay { siblings: Vec::new(), bases: vec![Base::Lost], is_guess: false }]
 }
 
 /// Returns whether two joins may have chosen different winners among the same edits. That takes a third coordinator.
@@ -97,6 +112,8 @@ struct Search<'a> {
     /// Where the value of each lineage is kept.
     places: &'a BTreeMap<Lineage, Vec<Place>>,
     calls_left: usize,
+    /// Whether a base depends on writes that have yet to arrive.
+    must_wait: bool,
     mutant: Option<Mutant>,
 }
 
@@ -153,6 +170,7 @@ impl Search<'_> {
             return None;
         }
         if resends::may_count_twice(self.state, &latest) {
+            self.must_wait = true;
             return None;
         }
         self.calls_left = self.calls_left.checked_sub(latest.len() - 1)?;

@@ -74,7 +74,11 @@ impl Lineage {
     /// Returns the lineage of whatever a client makes of all these siblings.
     pub(crate) fn of_siblings(siblings: &Siblings) -> Lineage {
         let lineage_of = |(dot, version): &(Dot, Version)| Lineage::of_version(*dot, version);
-        let mut all = Vec::from_iter(siblings.iter().map(lineage_of));
+        // If the next write descended from a hidden copy of a collected document, replay would bring that back.
+        let is_left_out = |(dot, version): &(Dot, Version)| {
+            !siblings.collected_original(version).is_empty() && siblings.redundant_dots().contains(dot)
+        };
+        let mut all = Vec::from_iter(siblings.iter().filter(|entry| !is_left_out(entry)).map(lineage_of));
         // If a version follows a merge that has yet to arrive, the union begins an era that could never be joined with
         // that merge. Deletes and hidden versions add nothing to the value, so they are left out instead.
         let is_awaiting =

@@ -60,6 +60,14 @@ impl Siblings {
         self.missing_original().is_some_and(|original| original.successor.is_some())
     }
 
+    /// Returns the writes on which a version builds, and that the key's context shows to be deleted and collected.
+    pub(super) fn collected_original(&self, version: &Version) -> DotSet {
+        match version.unreceived() {
+            Some(writes) => writes.intersection(self.seen()).minus(&self.received_by_versions()),
+            None => DotSet::new(),
+        }
+    }
+
     /// Returns the state that a join would have had if the tombstone of the original had not been collected.
     pub(crate) fn with_deleted(&self, original: &MissingOriginal) -> Siblings {
         let mut versions = Vec::from_iter(self.iter().cloned());

@@ -79,22 +79,17 @@ struct Candidate<'a> {
     version: &'a Version,
     lineage: Lineage,
     unreceived: SeenRequests,
-    /// The writes of a deleted and collected document on which the version builds.
     collected: DotSet,
 }
 
 impl<'a> Candidate<'a> {
     fn of((dot, version): &'a (Dot, Version), state: &Siblings) -> Candidate<'a> {
-        let collected = match version.unreceived() {
-            Some(writes) => writes.intersection(state.seen()).minus(&state.received_by_versions()),
-            None => DotSet::new(),
-        };
         Candidate {
             dot: *dot,
             version,
             lineage: Lineage::of_version(*dot, version),
             unreceived: version.unreceived_requests(),
-            collected,
+            collected: state.collected_original(version),
         }
     }
 

@@ -89,12 +89,19 @@ impl Write {
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
         }
-        let Change::Put { value, base, .. } = &self.change else {
+        let Change::Put { value, base, receipt, .. } = &self.change else {
             return Some(Box::new(Ancestry { lineage, past: Bytes::new(), requests }));
         };
 
         // A value that was deleted keeps none of its ancestors.
         let mut candidates = if shown == Shown::Nothing { Vec::new() } else { within(&pasts, &read) };
+        if receipt.is_some()
+            && self.target.entry.settings.merge_at_write
+            && let Some(original) = siblings.missing_original().filter(|it| it.successor.is_some())
+        {
+            // This write-back has left the original out. Replay would take a value of it for a concurrent creation.
+            candidates.retain(|(kept, _)| kept.lineage.dots.intersection(&original.writes).is_empty());
+        }
         let is_stored = candidates.iter().any(|(it, _)| it.lineage == read && it.dot.is_some());
         let parent_value = || {
             let live = siblings.values().filter(|(dot, _)| seen.contains(*dot));

@@ -326,3 +326,40 @@ fn abandoned_stale_put_undoes_no_delete() {
         });
     }
 }
+
+#[test]
+fn hidden_stale_put_is_not_replayed() {
+    for was_merged in [false, true] {
+        check(merge_at_write(), "note=1 title=new x=1 y=1", &[], |scene, nodes @ [a, b, _]| {
+            retry_stale_put(scene, nodes, was_merged, false);
+            scene.deliver(b, a);
+            scene.update(a, "x=1");
+            scene.update(b, "y=1");
+        });
+    }
+}
+
+#[test]
+fn original_is_not_replayed_after_its_write_back() {
+    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
+    check(settings, "ben=1 note=1 title=new", &[], |scene, [a, b, c]| {
+        scene.update(a, "item=old title=old");
+        let mut ada = scene.read(a);
+        scene.delete(b);
+        scene.await_collection();
+        scene.cut_off(a);
+        scene.update(b, "title=new");
+        let mut ben = scene.read(b);
+        scene.save(a, &mut ada, "note=1");
+        scene.heal();
+        scene.cluster.run_for(5_000);
+        // Ben's put is stored unmerged, like one that was concurrent with the write-back.
+        scene.cut_off(c);
+        scene.cluster.plugin_override = |call| match call {
+            PluginCall::Resolve { .. } => Some(MockReply::Answer(PluginAnswer::Unresolved("busy".into()))),
+            _ => None,
+        };
+        scene.save(c, &mut ben, "ben=1");
+        scene.cluster.plugin_override = plugin;
+    });
+}
