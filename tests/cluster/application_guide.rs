@@ -55,7 +55,6 @@ async fn start_node() -> anyhow::Result<(LocalCluster, Client)> {
 }
 
 #[tokio::test]
-#[ignore = "long: compiles plugins on each node"]
 async fn concurrent_writers() -> anyhow::Result<()> {
     let (node, db) = start_node().await?;
     let mut writers = Vec::new();
