@@ -57,6 +57,14 @@ fn nothing_that_a_gc_marker_covers_comes_back() {
 }
 
 #[test]
+fn expired_value_remains_the_same_write() {
+    let expired = Version { expires_at: Some(Millis(5)), ..version(1, Some("old")) };
+    let gc_marker = gc_marker(KeyState::Lww(Register::of(dot(1, 1), expired.clone())), GcAction::Remove);
+    let KeyState::Lww(Register { winner: Some((_, remains)) }) = gc_marker.remains() else { panic!() };
+    assert!(remains.is_same_write(&expired));
+}
+
+#[test]
 fn what_a_gc_marker_does_not_cover_comes_in_without_the_rest() {
     let (mut before, after) = deleted();
     let gc_marker = gc_marker(KeyState::Causal(after.clone()), GcAction::Remove);

@@ -193,7 +193,12 @@ impl GcMarker {
                 covers.iter().for_each(|(dot, version)| done.note(*dot, version));
                 KeyState::Causal(remains.unwrap_or_default().with_done(done))
             }
-            other => other.clone(),
+            other => {
+                // An outline's values are empty. A peer must not take that for the content of an expired write.
+                let mut remains = other.clone();
+                remains.drop_expired(Millis(u64::MAX));
+                remains
+            }
         }
     }
 
