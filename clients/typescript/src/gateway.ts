@@ -18,6 +18,14 @@ export interface GatewayOptions {
   onError?: (error: Error, document: string) => void;
 }
 
+export interface YjsGatewayOptions extends GatewayOptions {
+  /**
+   * All the updates from which new documents may start, or `[]` if there are none. Any other content then identifies
+   * the copies of a deleted document. Default: content without a known author may be a template.
+   */
+  templates?: readonly Uint8Array[];
+}
+
 export class Gateway {
   readonly documents: Keyspace;
   readonly relay: Keyspace;

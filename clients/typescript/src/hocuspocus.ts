@@ -5,12 +5,12 @@ import { IncomingMessage, isTransactionOrigin, MessageType } from "@hocuspocus/s
 import { messageYjsSyncStep1 } from "y-protocols/sync";
 import { type Disconnect, EXPIRED, refusal, REFUSED, remainingMs, REMOVED, UNAVAILABLE } from "./disconnects.js";
 import { Closed, InvalidArgument, MerganserError } from "./errors.js";
-import type { GatewayOptions } from "./gateway.js";
+import type { GatewayOptions, YjsGatewayOptions } from "./gateway.js";
 import { HeldAcks } from "./hocuspocus-acks.js";
 import { toKey } from "./input.js";
 import { type Room, Rooms } from "./room.js";
 
-export type { GatewayOptions };
+export type { GatewayOptions, YjsGatewayOptions };
 
 // As a range in package.json, this would keep npm from installing the client beside any other version.
 const MAJOR_VERSION = 4;
@@ -39,7 +39,7 @@ export class MerganserExtension implements hocuspocus.Extension {
   readonly #roomOf = new WeakMap<hocuspocus.Document, Room>();
   readonly #clients = new WeakMap<hocuspocus.Connection, Client>();
 
-  constructor(options: GatewayOptions) {
+  constructor(options: YjsGatewayOptions) {
     this.#rooms = new Rooms(options);
   }
 

@@ -59,6 +59,8 @@ export interface IdentitySource {
   read(options: QueryOptions): Promise<KeyState>;
   /** Whether an id belongs to one user's copy, and therefore to no template. */
   isAuthor(id: number): boolean;
+  /** The ids of declared templates. Any document may hold them, even if a record has them as a mark. */
+  templateIds?: Iterable<number>;
 }
 
 /** One room's access to the record of its document. */
@@ -86,7 +88,8 @@ export class Identity {
 
   /** Returns whether a copy with these ids would bring a deleted document back into one with the ids `present`. */
   isDeletedCopy(ids: number[], present: number[] = []): boolean {
-    return this.#record.deleted.some((mark) => holds([...ids, ...present], mark) && !holds(present, mark));
+    const allowed = [...present, ...(this.#source.templateIds ?? [])];
+    return this.#record.deleted.some((mark) => holds([...ids, ...allowed], mark) && !holds(allowed, mark));
   }
 
   /** Brings the record up to date. Returns whether the key was deleted after the room's read `seen`. */

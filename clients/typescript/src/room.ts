@@ -4,23 +4,30 @@ import { BinaryReader } from "@bufbuild/protobuf/wire";
 import type { Awareness } from "y-protocols/awareness";
 import { type Disconnect, REFUSED, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
 import { Closed, Overloaded, Uncertain } from "./errors.js";
-import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS } from "./gateway.js";
+import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS, type YjsGatewayOptions } from "./gateway.js";
 import { Identity } from "./identity.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
-import { clientsOf, readClients } from "./yjs-clients.js";
+import { clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
 import { isRefusal } from "./yjs-validate.js";
 import { YjsRemote } from "./yjs.js";
 
 /** Shorter than the 30 seconds after which providers leave a silent server. */
 const LOAD_MS = 20_000;
 const FLUSH_MS = 10_000;
-/** Further clients become known when they change or renew their presence. */
+/** A forgotten client becomes known again when it changes or renews its presence. */
 const ANNOUNCED_MAX = 256;
 
 /** A gateway with its rooms. */
 export class Rooms extends Gateway {
+  /** The client ids in the templates, if the application has declared those. */
+  readonly templateIds: ReadonlySet<number> | undefined;
   readonly #open = new Set<Room>();
   #isClosed = false;
+
+  constructor(options: YjsGatewayOptions) {
+    super(options);
+    if (options.templates !== undefined) this.templateIds = clientsOfTemplates(options.templates);
+  }
 
   /** Returns a room for the document of `awareness`. It lasts until the document is destroyed, or `onEnd` is called. */
   open(name: string, awareness: Awareness, onEnd: (why: Disconnect) => void): Room {
@@ -60,15 +67,20 @@ export class Room {
   /** Each gets the number of every completed save. */
   readonly saveListeners = new Set<(save: number) => void>();
 
-  constructor(gateway: Gateway, name: string, awareness: Awareness, onEnd: (why: Disconnect) => void) {
+  constructor(gateway: Rooms, name: string, awareness: Awareness, onEnd: (why: Disconnect) => void) {
     this.#gateway = gateway;
     this.#name = name;
     this.#awareness = awareness;
     this.#onEnd = onEnd;
+    const { templateIds } = gateway;
     this.#identity = new Identity(gateway, name, {
       read: (options) => readClients(gateway.documents, name, options),
-      // Providers announce the id of their own document as presence, but never that of a template.
-      isAuthor: (client) => this.#announced.has(client) || awareness.meta.has(client),
+      templateIds,
+      isAuthor: (client) => {
+        if (templateIds) return !templateIds.has(client);
+        // Providers announce the id of their own document as presence, but never that of a template.
+        return this.#announced.has(client) || awareness.meta.has(client);
+      },
     });
     this.#remote = new YjsRemote(gateway.documents, name, awareness.doc, {
       batchMs: SAVE_MS,
@@ -115,7 +127,13 @@ export class Room {
   /** Learns a client's id from an awareness update. `Awareness` ignores the first one, unless a state was set. */
   notePresence(update: Uint8Array): void {
     const reader = new BinaryReader(update);
-    if (this.#announced.size < ANNOUNCED_MAX && reader.uint32() > 0) this.#announced.add(Number(reader.uint64()));
+    if (reader.uint32() === 0) return;
+    // The earliest client without edits is forgotten, so that visitors cannot hide a later author.
+    for (const client of this.#announced) {
+      if (this.#announced.size < ANNOUNCED_MAX) break;
+      if (!this.#awareness.doc.store.clients.has(client)) this.#announced.delete(client);
+    }
+    if (this.#announced.size < ANNOUNCED_MAX) this.#announced.add(Number(reader.uint64()));
   }
 
   #clients(): Iterable<number> {

@@ -98,6 +98,8 @@ export class ServedDocument {
   }
 
   #greet(socket: GatewaySocket, client: Client): void {
+    // The presence names the author of the edits, and is lost if the application awaited something before `connect`.
+    send(socket, Uint8Array.of(QUERY_AWARENESS));
     send(socket, syncMessage(messageYjsSyncStep1, Y.encodeStateVector(this.#doc)));
     if (client.stateVector) this.#sendDocument(socket, client);
     send(socket, this.#presenceMessage());

@@ -2,12 +2,12 @@
 
 import { EXPIRED, INVALID, remainingMs, UNAVAILABLE } from "./disconnects.js";
 import { InvalidArgument, TooLarge } from "./errors.js";
-import type { GatewayOptions } from "./gateway.js";
+import type { GatewayOptions, YjsGatewayOptions } from "./gateway.js";
 import { Rooms } from "./room.js";
 import { type GatewaySocket, keepAlive } from "./sockets.js";
 import { ServedDocument } from "./y-websocket-document.js";
 
-export type { GatewayOptions, GatewaySocket };
+export type { GatewayOptions, GatewaySocket, YjsGatewayOptions };
 
 export interface YWebsocketConnectOptions {
   /** The document's key. Default: the request's path without its first slash, as in the stock server. */
@@ -23,7 +23,7 @@ export class YWebsocketAdapter {
   readonly #rooms: Rooms;
   readonly #documents = new Map<string, ServedDocument>();
 
-  constructor(options: GatewayOptions) {
+  constructor(options: YjsGatewayOptions) {
     this.#rooms = new Rooms(options);
   }
 

@@ -1,6 +1,7 @@
-// Which clients have edited a Yjs document, according to its state vector.
+// Which clients have edited a Yjs document.
 
 import * as Y from "yjs";
+import { InvalidArgument } from "./errors.js";
 import type { KeyState } from "./identity.js";
 import type { Key } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
@@ -8,6 +9,14 @@ import type { QueryOptions } from "./options.js";
 
 export function clientsOf(stateVector: Uint8Array): number[] {
   return [...Y.decodeStateVector(stateVector).keys()];
+}
+
+export function clientsOfTemplates(templates: readonly Uint8Array[]): Set<number> {
+  try {
+    return new Set(templates.flatMap((update) => Y.decodeUpdate(update).structs.map(({ id }) => id.client)));
+  } catch {
+    throw new InvalidArgument("the option `templates` must be an array of results of `Y.encodeStateAsUpdate`");
+  }
 }
 
 export async function readClients(keyspace: Keyspace, key: Key, options: QueryOptions): Promise<KeyState> {

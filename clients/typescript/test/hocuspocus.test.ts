@@ -7,26 +7,33 @@ import { Server, type ServerConfiguration } from "@hocuspocus/server";
 import * as Y from "yjs";
 import { MerganserExtension } from "../src/hocuspocus.js";
 import { Closed } from "../src/index.js";
+import { deleteStored, docWith, isRefused, testCopies, updateWith } from "./room-copies.js";
 import { nodeWithText, REMOVALS, RoomNode, until } from "./room-node.js";
 
-async function gateway(t: TestContext, node: RoomNode, hooks: Partial<ServerConfiguration> = {}) {
-  const extensions = [...(hooks.extensions ?? []), new MerganserExtension(await node.connect(t))];
+async function gateway(
+  t: TestContext,
+  node: RoomNode,
+  hooks: Partial<ServerConfiguration> = {},
+  templates?: Uint8Array[],
+) {
+  const extensions = [...(hooks.extensions ?? []), new MerganserExtension({ ...(await node.connect(t)), templates })];
   const server = new Server({ ...hooks, extensions, address: "127.0.0.1", port: 0, quiet: true, stopOnSignals: false });
   await server.listen();
   t.after(() => server.destroy());
-  const open = (document = new Y.Doc()) => {
+  const open = (document = new Y.Doc(), hasPresence = true) => {
     const reasons: string[] = [];
     const provider = new HocuspocusProvider({
       url: server.webSocketURL,
       name: "note",
       document,
+      awareness: hasPresence ? undefined : null,
       onClose: ({ event }) => reasons.push(event.reason),
       onAuthenticationFailed: ({ reason }) => reasons.push(reason),
     });
     t.after(() => provider.destroy());
-    return { provider, text: provider.document.getText(), reasons };
+    return { provider, text: provider.document.getText(), reasons, isRemoved: () => reasons.includes("removed") };
   };
-  return { server, open };
+  return { server, open, stop: () => server.destroy() };
 }
 
 const skip = parseInt(process.versions.node) < 22 && "Hocuspocus needs Node.js 22";
@@ -94,6 +101,16 @@ describe("Hocuspocus", { skip, concurrency: true }, () => {
     open().text.insert(0, "new");
     await until(() => node.text !== "");
     assert.equal(node.text, "new");
+  });
+
+  testCopies((t, node, templates) => gateway(t, node, {}, templates));
+
+  test("what an extension has loaded stays deleted", async (t) => {
+    const node = new RoomNode();
+    const first = await gateway(t, node, { onLoadDocument: () => Promise.resolve(docWith(updateWith("old"))) }, []);
+    first.open();
+    const copy = await deleteStored(node, first);
+    assert.ok(await isRefused((await gateway(t, node, {}, [])).open(copy)));
   });
 
   for (const [removal, remove] of Object.entries(REMOVALS)) {

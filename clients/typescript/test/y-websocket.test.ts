@@ -7,13 +7,15 @@ import { test, type TestContext } from "node:test";
 import { WebSocket, WebSocketServer } from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
+import { InvalidArgument } from "../src/errors.js";
 import { InvalidContext_Reason } from "../src/generated/merganser/v1/kv.js";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
 import { failure } from "./node.js";
+import { deleteStored, isRefused, testCopies } from "./room-copies.js";
 import { DOWN, nodeWithText, REMOVALS, RoomNode, until } from "./room-node.js";
 
-async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConnectOptions) {
-  const rooms = new YWebsocketAdapter(await node.connect(t));
+async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConnectOptions, templates?: Uint8Array[]) {
+  const rooms = new YWebsocketAdapter({ ...(await node.connect(t)), templates });
   const server = new WebSocketServer({ host: "127.0.0.1", port: 0 });
   server.on("connection", (socket, request) => rooms.connect(socket, request, options));
   await once(server, "listening");
@@ -22,20 +24,21 @@ async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConne
     await rooms.close();
   });
   const url = `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const open = (doc = new Y.Doc()) => {
+  const open = (doc = new Y.Doc(), hasPresence = true) => {
     const provider = new WebsocketProvider(url, "note", doc, {
       WebSocketPolyfill: WebSocket as never,
       disableBc: true,
     });
+    if (!hasPresence) provider.awareness.setLocalState(null);
     const codes: (number | undefined)[] = [];
     provider.on("connection-close", (event: { code: number } | null) => codes.push(event?.code));
     t.after(() => {
       provider.destroy();
       doc.destroy();
     });
-    return { provider, text: doc.getText(), codes };
+    return { provider, text: doc.getText(), codes, isRemoved: () => codes.includes(4404) };
   };
-  return { rooms, server, url, open };
+  return { rooms, server, url, open, stop: () => rooms.close() };
 }
 
 test("edits and presence cross gateways, and either saves them", async (t) => {
@@ -138,6 +141,28 @@ test("an offline copy of a deleted document is refused, but its template is not"
   open(create("new"));
   await until(() => node.text !== "");
   assert.equal(node.text, "new!");
+});
+
+testCopies((t, node, templates) => gateway(t, node, {}, templates));
+
+test("templates must be updates", async (t) => {
+  const options = await new RoomNode().connect(t);
+  for (const templates of [false, "", ["text"], [new Y.Doc()], [new Uint8Array()], Uint8Array.of(0, 0)]) {
+    assert.throws(() => new YWebsocketAdapter({ ...options, templates: templates as never }), InvalidArgument);
+  }
+});
+
+test("an author is recognized although its presence was missed", async (t) => {
+  const node = new RoomNode();
+  const first = await gateway(t, node);
+  first.server.removeAllListeners("connection");
+  first.server.on("connection", (socket, request) => {
+    // A provider starts with its state vector and its presence.
+    socket.once("message", () => socket.once("message", () => first.rooms.connect(socket, request)));
+  });
+  first.open().text.insert(0, "old");
+  const copy = await deleteStored(node, first);
+  assert.ok(await isRefused((await gateway(t, node)).open(copy)));
 });
 
 for (const way of ["a last save", "a gateway that was cut off"]) {
