@@ -61,18 +61,13 @@ fn find_beside_deletes(
     pasts: &mut [Past],
     mutant: Option<Mutant>,
 ) -> Option<(Place, Vec<Step>)> {
+    if pasts.iter().take(state.values().count()).any(|past| may_undo_delete(past, pasts)) {
+        return None;
+    }
     // The document that follows a delete can be joined as a concurrent creation. The delete that has seen the most stays
     // in force if possible, so that a stale put does not bring its base back.
     let deletes = pasts.iter().take(state.values().count()).filter_map(Past::deleted);
     let deepest = deletes.max_by_key(|delete| delete.depth()).cloned();
-    // In a put without a base, the client's own change cannot be told from the deleted document.
-    if let Some(delete) = &deepest {
-        for past in pasts.iter().filter(|past| !delete.within(&past.ancestors()[0].lineage)) {
-            if past.puts_without_base().any(|dot| !delete.dots.contains(dot)) {
-                return None;
-            }
-        }
-    }
     let mut created = pasts.to_vec();
     for in_force in [deepest.as_ref(), None] {
         created.iter_mut().filter(|past| past.deleted() != in_force).for_each(Past::begin_at_creation);
@@ -87,6 +82,22 @@ fn find_beside_deletes(
         deleted.join(&Lineage::of_version(*dot, version).dots);
     }
     steps::find(state, pasts, &deleted, mutant)
+}
+
+/// Returns whether `version` descends from a delete, and lacks a put without a base that has not seen that delete. In
+/// such a put, the client's own change cannot be told from the deleted document.
+fn may_undo_delete(version: &Past, all: &[Past]) -> bool {
+    let writes = &version.ancestors()[0].lineage.dots;
+    for delete in
+        version.ancestors().iter().filter(|kept| !kept.has_value && kept.lineage != Lineage::default())
+    {
+        for other in all.iter().filter(|other| !delete.lineage.within(&other.ancestors()[0].lineage)) {
+            if other.puts_without_base().any(|dot| !writes.contains(dot)) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Returns whether a version follows a merge that has yet to arrive. A join without that merge would begin an era, and
