@@ -79,8 +79,8 @@ impl KeyState {
     pub fn live_at(&self, now: Millis) -> Cow<'_, KeyState> {
         match self {
             KeyState::Causal(siblings) => match siblings.live_at(now) {
-                Some(live) => Cow::Owned(KeyState::Causal(live)),
-                None => Cow::Borrowed(self),
+                Cow::Owned(live) => Cow::Owned(KeyState::Causal(live)),
+                Cow::Borrowed(_) => Cow::Borrowed(self),
             },
             KeyState::Lww(Register { winner: Some((dot, version)) }) if version.is_expired(now) => {
                 let version = Version { content: Content::Tombstone, ..version.clone() };

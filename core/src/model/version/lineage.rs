@@ -73,6 +73,7 @@ impl Lineage {
 
     /// Returns the lineage of whatever a client makes of all these siblings.
     pub(crate) fn of_siblings(siblings: &Siblings) -> Lineage {
+        let siblings = siblings.in_common_era(None);
         let lineage_of = |(dot, version): &(Dot, Version)| Lineage::of_version(*dot, version);
         // If the next write descended from a hidden copy of a collected document, replay would bring that back.
         let is_left_out = |(dot, version): &(Dot, Version)| {
@@ -115,12 +116,17 @@ impl Lineage {
         if self.is_long() { Lineage::era_after(&[self]) } else { self }
     }
 
+    /// Returns whether the lineage's era is the hash of `start`.
+    pub(super) fn begins_after(&self, start: &Lineage) -> bool {
+        self.era == Lineage::era_after(std::slice::from_ref(start)).era
+    }
+
     pub(crate) fn is_long(&self) -> bool {
         self.dots.spans().len() > LONG_SPANS
     }
 
-    /// Returns the lineage for a context token. A new era cannot be joined with concurrent writes, so a document's
-    /// lineage `may_stay_long` until a write finds a safe moment.
+    /// Returns the lineage for a context token. An era that begins in a token cannot be joined with concurrent writes,
+    /// so a document's lineage `may_stay_long` until a coordinator begins one (see `eras`).
     pub(crate) fn for_client(self, may_stay_long: bool) -> Lineage {
         if may_stay_long && self.dots.spans().len() <= LINEAGE_SPANS_MAX { self } else { self.shortened() }
     }

@@ -20,6 +20,7 @@ pub mod context;
 pub mod done;
 mod edits;
 mod ending;
+mod eras;
 pub mod expiry;
 mod fill;
 mod first_attempts;

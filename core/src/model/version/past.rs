@@ -143,6 +143,10 @@ impl Past {
         &self.ancestors
     }
 
+    pub(super) fn lineages_mut(&mut self) -> impl Iterator<Item = &mut Lineage> {
+        self.ancestors.iter_mut().map(|ancestor| &mut ancestor.lineage)
+    }
+
     /// Returns the value at `index`, or `None` for a delete or a malformed delta.
     pub fn value(&mut self, index: usize) -> Option<Bytes> {
         if self.values[index].is_none() {

@@ -24,6 +24,10 @@ impl Siblings {
         if self.len() < 2 || !self.iter().any(|(_, version)| version.lists_requests()) {
             return Vec::new();
         }
+        self.in_common_era(None).find_redundant()
+    }
+
+    fn find_redundant(&self) -> Vec<Dot> {
         let mut remaining = Vec::from_iter(self.iter().map(|entry| Candidate::of(entry, self)));
         remaining.sort_by_key(|candidate| candidate.version.stamp);
         let mut redundant = remove(&mut remaining, |candidate, others| {

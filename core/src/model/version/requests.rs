@@ -2,15 +2,16 @@
 //!
 //! ```text
 //!   per write, newest first:  0, or 1 and its actor if that changes │ counter │ length of its span │ mark, 16 B
+//!   if a coordinator has begun an era:  0, 0, 1 │ length │ the lineage that the era stands for
 //!   if the client named requests of unreceived writes:  0, 0, 0 │ per request: its hash, 8 B
 //! ```
 //!
 //! The list is in the record's head, because counts, scans and garbage collection read no more. Unlike the list of
 //! edits, it therefore is short, and a delete has one too.
 
-use super::{DotSet, RequestMark, SeenRequests, Siblings, Version};
+use super::{DotSet, Lineage, RequestMark, SeenRequests, Siblings, Version};
 use crate::base::id::{ActorId, Dot};
-use crate::base::wire::{Fields, VARINT_BYTES_MAX, take_array, take_varint};
+use crate::base::wire::{Fields, Reader, VARINT_BYTES_MAX, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// How many writes a version lists.
@@ -18,8 +19,10 @@ pub(crate) const REQUESTS_MAX: usize = 64;
 /// The usual size of an encoded write.
 const REQUEST_BYTES: usize = 24;
 const REQUEST_BYTES_MAX: usize = 1 + size_of::<ActorId>() + 2 * VARINT_BYTES_MAX + size_of::<RequestMark>();
-/// Ends the writes of a list. It reads as a write with an empty span, so a node that expects nothing more stops here.
-const END_OF_WRITES: [u8; 3] = [0; 3];
+/// The tags of what can follow the writes. Each reads as an invalid write, so a node that expects nothing more stops
+/// there.
+const ERA_START: [u8; 3] = [0, 0, 1];
+const NAMED: [u8; 3] = [0, 0, 0];
 
 /// A write, and the attempt that it stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +47,7 @@ pub struct Requests {
     pub(crate) list: Bytes,
     /// The writes whose requests are unknown, because the coordinator had not received them.
     pub(crate) unreceived: DotSet,
-    /// Whether other coordinators may be writing, so that the version's readers should begin no new era.
+    /// Whether the version's readers leave it to a coordinator to begin a new era.
     pub(crate) defers_era: bool,
 }
 
@@ -84,6 +87,15 @@ impl Requests {
         std::iter::from_fn(move || take_write(&mut rest, &mut actor)).take(REQUESTS_MAX)
     }
 
+    /// Appends the lineage that an era stands for (see `eras`). It must directly follow the writes.
+    pub(crate) fn add_era_start(&mut self, start: &Lineage) {
+        let (mut list, mut encoded) = (BytesMut::from(&self.list[..]), BytesMut::new());
+        start.put(&mut encoded);
+        list.put_slice(&ERA_START);
+        list.bytes(&encoded);
+        self.list = list.freeze();
+    }
+
     /// Appends those of a context's requests that are not among the writes. It also keeps those of the `earlier` versions,
     /// because a write of such a request may be only its other attempt.
     pub(crate) fn add_named<'a>(
@@ -101,7 +113,7 @@ impl Requests {
             return;
         }
         let mut list = BytesMut::from(&self.list[..]);
-        list.put_slice(&END_OF_WRITES);
+        list.put_slice(&NAMED);
         for hash in named.hashes() {
             list.put_u64(*hash);
         }
@@ -110,16 +122,24 @@ impl Requests {
 
     /// Returns the requests that follow the writes.
     fn named(&self) -> SeenRequests {
-        let (mut rest, mut actor, mut named) = (&self.list[..], None, SeenRequests::default());
-        loop {
-            if let Some(mut hashes) = rest.strip_prefix(&END_OF_WRITES) {
-                named.add_all(std::iter::from_fn(|| take_array(&mut hashes).map(u64::from_be_bytes)));
-                return named;
-            }
-            if take_write(&mut rest, &mut actor).is_none() {
-                return named;
-            }
+        let mut named = SeenRequests::default();
+        if let Some(mut hashes) = self.after_writes().and_then(|(_, rest)| rest.strip_prefix(&NAMED)) {
+            named.add_all(std::iter::from_fn(|| take_array(&mut hashes).map(u64::from_be_bytes)));
         }
+        named
+    }
+
+    /// Returns the encoded start of an era, which may be empty, and the rest of the list.
+    fn after_writes(&self) -> Option<(&[u8], &[u8])> {
+        let (mut rest, mut actor) = (&self.list[..], None);
+        while !rest.starts_with(&NAMED) {
+            if let Some(mut start) = rest.strip_prefix(&ERA_START) {
+                let length = usize::try_from(take_varint(&mut start)?).ok()?;
+                return start.split_at_checked(length);
+            }
+            take_write(&mut rest, &mut actor)?;
+        }
+        Some((&[], rest))
     }
 }
 
@@ -143,6 +163,16 @@ impl Version {
 
     pub(crate) fn defers_era(&self) -> bool {
         self.ancestry.iter().flat_map(|ancestry| &ancestry.requests).any(|requests| requests.defers_era)
+    }
+
+    /// Returns the lineage that the document's latest era stands for, if a coordinator has begun one.
+    pub(super) fn era_start(&self) -> Option<Lineage> {
+        // Most documents never have an era, and their puts should not decode the list for one.
+        let ancestry =
+            self.ancestry.as_ref().filter(|it| it.lineage.era.is_some() || it.lineage.is_long())?;
+        let requests = ancestry.requests.as_ref()?;
+        let encoded = requests.list.slice_ref(requests.after_writes()?.0);
+        Lineage::read(&mut Reader::new(encoded)).ok()
     }
 
     /// Returns the writes that the version builds on and that its coordinator had not received, if there are any.

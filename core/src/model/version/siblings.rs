@@ -7,6 +7,7 @@
 use super::{Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version};
 use crate::base::id::{Dot, Millis, RequestId};
 use bytes::Bytes;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A causal context, and the live versions in dot order. The context contains every version's dot.
@@ -259,15 +260,15 @@ impl Siblings {
         siblings
     }
 
-    /// Returns the state without its expired and redundant versions, or `None` if it has none.
-    pub(super) fn live_at(&self, now: Millis) -> Option<Siblings> {
-        let redundant = self.redundant_dots();
+    /// Returns the state as readers see it: in a common era, and without its expired and redundant versions.
+    pub(super) fn live_at(&self, now: Millis) -> Cow<'_, Siblings> {
+        let (all, redundant) = (self.in_common_era(None), self.redundant_dots());
         if redundant.is_empty() && !self.iter().any(|(_, version)| version.is_expired(now)) {
-            return None;
+            return all;
         }
-        let unexpired = self.iter().filter(|(_, version)| !version.is_expired(now)).cloned();
+        let unexpired = all.iter().filter(|(_, version)| !version.is_expired(now)).cloned();
         let (hidden, versions) = unexpired.partition(|(dot, _)| redundant.contains(dot));
-        Some(Siblings { hidden, ..self.with_versions(versions) })
+        Cow::Owned(Siblings { hidden, ..self.with_versions(versions) })
     }
 
     /// Returns the redundant versions that [`super::KeyState::live_at`] has left out. A merge may need their pasts.

@@ -22,13 +22,14 @@ use crate::cluster::membership::{MemberState, Membership};
 use crate::model::catalog::Protocol;
 use crate::model::version::{
     Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Era, FIRST_ATTEMPTS, Lineage,
-    PAST_ENTRIES_MAX, Parent, Past, Pin, REQUESTS_MAX, RequestMark, Requests, Shown, Siblings, StoredEdit,
-    StoredRequest, Version, delete_before_all, is_document_missing,
+    PAST_ENTRIES_MAX, Parent, Past, Pin, REQUESTS_MAX, RequestMark, Requests, SKEW_MS_MAX, Shown, Siblings,
+    StoredEdit, StoredRequest, Version, delete_before_all, is_document_missing,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -68,10 +69,16 @@ impl Write {
             None if seen.is_empty() => self.parent_of_creation(siblings, wall),
             None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
         };
+        let siblings = &*siblings.in_common_era(Some(&lineage));
+        let mut era_start = siblings.inherited_era_start(&lineage);
+        if self.begins_era(ctx, cluster_view, siblings, &lineage, issued) {
+            era_start = Some(lineage.clone());
+            lineage = lineage.shortened();
+        }
         let read = lineage.clone();
         let unexpired = || siblings.iter().filter(|(_, version)| !version.is_expired(wall));
         let mut pasts: Vec<Past> = unexpired().map(|(dot, version)| Past::of(*dot, version)).collect();
-        for (dot, version) in self.inputs.iter().flat_map(|inputs| inputs.iter()) {
+        for (dot, version) in self.inputs_for(&read).iter().flat_map(|inputs| inputs.iter()) {
             if !version.is_expired(wall) && siblings.iter().all(|(live, _)| live != dot) {
                 pasts.push(Past::of(*dot, version));
             }
@@ -79,12 +86,10 @@ impl Write {
         let previous = span_start(ctx, membership, &pasts, issued);
         lineage.dots.join(&DotSet::single(issued.dot, previous));
         let request = mark.map(|mark| StoredRequest { dot: issued.dot, previous, mark });
-        let defers_era = self.target.entry.settings.merge_at_write
-            && !(lineage.is_long() && self.is_sole_writer(ctx, cluster_view, siblings, issued))
-            && !mutant!(ctx, EraDuringPartition);
+        let defers_era = self.target.entry.settings.merge_at_write && !mutant!(ctx, EraDuringPartition);
         let requests = lists_requests(cluster_view).then(|| Requests {
             defers_era,
-            ..self.requests(ctx, cluster_view, siblings, &pasts, &read, request)
+            ..self.requests(ctx, cluster_view, siblings, &pasts, (&read, era_start.as_ref()), request)
         });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
@@ -198,6 +203,11 @@ impl Write {
         Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() }, requests }))
     }
 
+    /// Returns the versions that the write's merge has read, so that they can be compared with the lineage `read`.
+    fn inputs_for(&self, read: &Lineage) -> Option<Cow<'_, Siblings>> {
+        Some(self.inputs.as_ref()?.in_common_era(Some(read)))
+    }
+
     /// Returns the parent of a write whose client has read nothing. An empty lineage cannot be compared with a hashed
     /// era. Beside a document that has one, a put therefore counts as an edit of nothing that follows that document.
     fn parent_of_creation(&self, siblings: &Siblings, wall: Millis) -> Parent {
@@ -218,18 +228,20 @@ impl Write {
         cluster_view: &ClusterView,
         siblings: &Siblings,
         pasts: &[Past],
-        read: &Lineage,
+        (read, era_start): (&Lineage, Option<&Lineage>),
         own: Option<StoredRequest>,
     ) -> Requests {
         let (seen, settled_at) = (self.seen(), self.settled_at(ctx, cluster_view.membership));
         let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
+        let descends_from =
+            |dot| read.dots.contains(dot) || era_start.is_some_and(|it| it.dots.contains(dot));
         let mut lists = vec![Vec::from_iter(own)];
         for (_, version) in siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter())) {
             // A key that is rarely written keeps a short head, because all primaries have its earlier writes.
             let is_replicated = version.stamp.millis < settled_at.0;
             if !(is_last && is_replicated) {
                 let mut list = Vec::with_capacity(REQUESTS_MAX);
-                list.extend(version.requests().filter(|write| read.dots.contains(write.dot)));
+                list.extend(version.requests().filter(|write| descends_from(write.dot)));
                 lists.push(list);
             }
         }
@@ -239,6 +251,9 @@ impl Write {
             unreceived: self.unreceived(ctx, cluster_view, siblings, pasts, read),
             ..Requests::join(&lists, limit)
         };
+        if let Some(start) = era_start {
+            requests.add_era_start(start);
+        }
         if !requests.unreceived.intersection(&read.dots).is_empty()
             && let Some(context) = self.stored_context()
         {
@@ -262,7 +277,7 @@ impl Write {
         let is_healed = self.is_connected(ctx, cluster_view);
         let mut unreceived = read.dots.clone();
         // A version that was merged is not awaited either, even if this node's disk has since failed to store it.
-        for state in [siblings].into_iter().chain(self.inputs.as_deref()) {
+        for state in [siblings].into_iter().chain(self.inputs_for(read).as_deref()) {
             unreceived =
                 unreceived.minus(&if is_healed { state.seen_or_inherited() } else { state.received() });
         }
@@ -288,7 +303,7 @@ impl Write {
             original.join(&DotSet::only(merge));
         }
         let mut received = siblings.received_by_versions();
-        if let Some(inputs) = &self.inputs {
+        if let Some(inputs) = self.inputs_for(read) {
             received.join(&inputs.received_by_versions());
         }
         // An editor's lineage does not list the writes from before its merge.
@@ -319,35 +334,49 @@ impl Write {
         others.all(|node| cluster_view.membership.up_for_ms(node) >= REPLICATION_MS_MAX)
     }
 
-    /// Returns whether this node is a document's only recent coordinator, so that no other write is likely to be
-    /// concurrent with this one. A lineage grows at a failover, which is the worst moment for a new era.
-    fn is_sole_writer(
+    /// Returns whether this write replaces a document's long lineage by a hash. That also ends its earlier values, which
+    /// only a sole coordinator can do without: a node that takes over pins the value from which it continues.
+    fn begins_era(
         &self,
         ctx: &StepContext,
         cluster_view: &ClusterView,
         siblings: &Siblings,
+        read: &Lineage,
         issued: Issued,
     ) -> bool {
+        // A primary that was cut off just after its own write would go on without a pin.
+        let is_recent =
+            |pin: Pin| self.all_heard_at(ctx, cluster_view.membership) < pin.at.after(SKEW_MS_MAX);
         let is_own = |(dot, version): &(Dot, Version)| {
             self.seen().contains(*dot)
+                && version.defers_era()
+                && Lineage::of_version(*dot, version) == *read
                 && dot.actor == issued.dot.actor
                 && version.requests().take(SOLE_WRITES).all(|write| write.dot.actor == dot.actor)
+                && !Past::of(*dot, version).ancestors().iter().any(|kept| kept.pin.is_some_and(is_recent))
         };
-        !self.is_retry()
+        read.is_long()
+            && !self.is_retry()
             && siblings.len() == 1
             && siblings.iter().all(is_own)
             && self.is_connected(ctx, cluster_view)
     }
 
+    /// Returns the latest time since which every other primary has sent a message.
+    fn all_heard_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
+        let mut heard_at = membership.wall_time(ctx.now);
+        for node in self.primaries.iter().filter(|node| **node != ctx.config.node) {
+            heard_at = heard_at.min(membership.last_message_at(*node, ctx.now));
+        }
+        heard_at
+    }
+
     /// Returns a time before which all primaries must have received the key's writes. A message alone does not
     /// show that: after a network partition, heartbeats arrive long before the data.
     pub(super) fn settled_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
-        let mut heard_at = membership.wall_time(ctx.now);
-        let mut is_repaired = true;
-        for node in self.primaries.iter().filter(|node| **node != ctx.config.node) {
-            heard_at = heard_at.min(membership.last_message_at(*node, ctx.now));
-            is_repaired &= membership.heard_for_ms(*node) >= REPAIR_MS_MAX;
-        }
+        let heard_at = self.all_heard_at(ctx, membership);
+        let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
+        let is_repaired = others.all(|node| membership.heard_for_ms(*node) >= REPAIR_MS_MAX);
         if mutant!(ctx, UnpinsOnHeartbeat) {
             return heard_at;
         }

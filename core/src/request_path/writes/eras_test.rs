@@ -2,6 +2,7 @@
 
 use super::document_scene_test::*;
 use crate::base::mutant::Mutant;
+use crate::base::ring::token;
 use crate::model::request::{Basis, Operation};
 use crate::model::storage_key;
 use crate::model::version::{Era, KeyState, Lineage};
@@ -25,6 +26,7 @@ fn editors_keep_saving_beside_each_other() {
 fn a_new_era_waits_until_the_partition_heals() {
     for mutant in [None, Some(Mutant::EraDuringPartition)] {
         let scene = &mut Scene::new(&merge_at_write(), mutant);
+        choose_key_of_node_0(scene);
         let crash_and_count = |scene: &mut Scene, number| {
             scene.cluster.crash(0, true);
             scene.cluster.boot(0);
@@ -55,21 +57,110 @@ fn era(scene: &Scene) -> Option<Era> {
     Lineage::of_siblings(&siblings).era
 }
 
-/// Stores `id=1 n=20` on all nodes, in a hashed era.
-pub(super) fn begin_era(scene: &mut Scene) {
-    scene.split_at("id=1");
+/// Stores `id=1 n=20` on all nodes, so that the next write at node 0 begins an era.
+fn lengthen_lineage(scene: &mut Scene) {
+    choose_key_of_node_0(scene);
     // Each crash adds an actor to the lineage.
     for number in 1..=70 {
         scene.cluster.crash(0, true);
         scene.cluster.boot(0);
         scene.set_links(false);
         scene.cluster.run_for(3_000);
-        scene.update(0, &format!("n={number}"));
+        scene.update(0, &format!("id=1 n={number}"));
     }
+    scene.count(0, "n", 20);
     scene.heal();
     scene.cluster.run_for(61_000);
+}
+
+/// Stores `id=1 n=20` on all nodes, in a new hashed era.
+pub(super) fn begin_era(scene: &mut Scene) {
+    lengthen_lineage(scene);
+    let before = era(scene);
     scene.count(0, "n", 20);
-    assert!(era(scene).is_some());
+    assert_ne!(era(scene), before);
+}
+
+/// Makes node 0 the first primary, so that it also coordinates while all links are up.
+fn choose_key_of_node_0(scene: &mut Scene) {
+    let cluster = &mut scene.cluster;
+    let entry = cluster.nodes[0].catalog().stored().find(|entry| entry.name == "k").unwrap().clone();
+    while cluster.nodes[0].replica_map(&entry).primaries(token(entry.id, &cluster.key))[0] != cluster.id(0) {
+        cluster.key = [&cluster.key[..], b"x"].concat().into();
+    }
+}
+
+/// Cuts node 0 off, unnoticed, just before it begins the document's first era, and again before its second.
+fn race_with_era(expected: &str, scenario: impl Fn(&mut Scene)) {
+    for has_era in [false, true] {
+        let scene = &mut Scene::new(&merge_at_write(), None);
+        if has_era {
+            begin_era(scene);
+        }
+        lengthen_lineage(scene);
+        scene.cluster.isolate(0);
+        scenario(scene);
+        assert_eq!(scene.heal(), expected, "has_era: {has_era}");
+    }
+}
+
+/// Makes the edit that begins an era.
+fn first_edit(scene: &mut Scene, change: &str) -> Operation {
+    let (before, editor) = (era(scene), scene.read(0));
+    let put = scene.edit(&editor, change);
+    scene.send(0, &put);
+    assert_ne!(era(scene), before);
+    scene.set_links(false);
+    put
+}
+
+#[test]
+#[ignore = "long: restarts a node many times"]
+fn edits_race_with_an_era() {
+    race_with_era("a=9 b=9 cy=1 id=1 x=1 y=1", |scene| {
+        first_edit(scene, "n= ada=1");
+        let mut cy = scene.read(0);
+        scene.count(0, "a", 9);
+        scene.count(1, "b", 9);
+        // Node 1 undoes the era, while node 0 and a client go on in it.
+        scene.deliver(0, 1);
+        scene.update(1, "ada= x=1");
+        scene.update(0, "y=1");
+        scene.save(2, &mut cy, "cy=1");
+    });
+}
+
+#[test]
+#[ignore = "long: restarts a node many times"]
+fn undone_era_is_remembered() {
+    race_with_era("ben=2 cy=1 id=1 n=20", |scene| {
+        first_edit(scene, "ada=1");
+        let mut cy = scene.read(0);
+        scene.update(1, "ben=1");
+        scene.deliver(0, 1);
+        scene.update(1, "ada= ben=2");
+        scene.save(2, &mut cy, "cy=1");
+    });
+}
+
+#[test]
+#[ignore = "long: restarts a node many times"]
+fn blind_put_races_with_an_era() {
+    race_with_era("ada=1 ben=1 id=1 n=20", |scene| {
+        first_edit(scene, "ada=1");
+        let blind = scene.put("ben=1", Basis::Blind, None, None);
+        scene.send(1, &blind);
+    });
+}
+
+#[test]
+#[ignore = "long: restarts a node many times"]
+fn abandoned_attempt_begins_an_era() {
+    race_with_era(GONE, |scene| {
+        let put = first_edit(scene, "ada=1");
+        scene.retry(1, &put);
+        scene.delete(1);
+    });
 }
 
 #[test]
@@ -117,6 +208,8 @@ fn later_blind_put_wins_in_an_era() {
 
 /// Like [`begin_era`], but node 2 is cut off and lacks the document.
 fn begin_era_without_node(scene: &mut Scene) {
+    // The first era could be undone, because its start has no era either.
+    begin_era(scene);
     begin_era(scene);
     scene.update(0, "id=2 n=");
     scene.cut_off(2);

@@ -16,7 +16,8 @@ impl Document {
         state: &KeyState,
         has_read: bool,
     ) -> Result<Step, Problem> {
-        let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
+        let KeyState::Causal(stored) = state else { unreachable!("a keyspace has one kind") };
+        let siblings = &*stored.in_common_era(None);
         // However current a rerun's base is, it may contain an earlier attempt.
         let is_rerun = cx.write.is_rerun();
         if !is_rerun
@@ -75,7 +76,7 @@ impl Document {
             // If a missing write is an earlier attempt, this value has the edit twice, and no join could undo that.
             return Err(Problem::Stale { missing: Vec::new() });
         }
-        cx.write.inputs = Some(Box::new(siblings.clone()));
+        cx.write.inputs = Some(Box::new(stored.clone()));
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())
     }
 }

@@ -59,8 +59,10 @@ impl Write {
 }
 
 fn kept_value(pasts: &mut [Past], parent: &Parent, accepts_any_join: bool) -> Option<Bytes> {
+    // An era may have begun at this very value.
+    let lineages = [parent.lineage.clone(), parent.lineage.clone().shortened()];
     for past in pasts {
-        if let Some(index) = past.ancestors().iter().position(|kept| kept.lineage == parent.lineage)
+        if let Some(index) = past.ancestors().iter().position(|kept| lineages.contains(&kept.lineage))
             && let Some(value) = past.value(index)
             && ((parent.shown == Shown::Unknown && (accepts_any_join || !is_join_of_three(past, index)))
                 || parent.shown == Shown::of(Some(&value)))

@@ -1,0 +1,69 @@
+//! Undoes the start of an era if another write was concurrent with it (R20).
+//!
+//! A document's coordinator replaces a long lineage by its hash. It cannot know that no other node is writing at that
+//! moment, and a lineage from before the era cannot be compared with the hash. So the versions of the era keep the
+//! lineage that it stands for, its *start*. Beside a version from before the era, they are read as if it had not begun.
+
+use super::{Lineage, Past, Siblings, Version};
+use crate::base::id::Dot;
+use std::borrow::Cow;
+
+impl Siblings {
+    /// Returns the state without the eras that keep its versions from being compared, with each other or with the
+    /// lineage of a `client`. The client's own era stays, because its write continues that.
+    ///
+    /// The result must not be stored, because all replicas have to hold the same versions.
+    pub(crate) fn in_common_era(&self, client: Option<&Lineage>) -> Cow<'_, Siblings> {
+        let lineages =
+            || self.iter().filter_map(|(_, version)| Some(&version.ancestry.as_ref()?.lineage)).chain(client);
+        let hashed = lineages().find_map(Lineage::hashed_era);
+        if hashed.is_none() || lineages().all(|lineage| lineage.era == hashed) {
+            return Cow::Borrowed(self);
+        }
+        let mut starts = self.era_starts();
+        starts.retain(|start| lineages().any(|lineage| lineage.begins_after(start)));
+        starts.retain(|start| !client.is_some_and(|client| client.begins_after(start)));
+
+        let mut state = Cow::Borrowed(self);
+        for start in &starts {
+            // Both sides may have begun an era of their own.
+            let mut others = lineages().chain(starts.iter().filter(|other| *other != start));
+            if others.any(|other| other.intersection(start).is_some()) {
+                let versions = state.iter().map(|(dot, version)| (*dot, without_era(*dot, version, start)));
+                state = Cow::Owned(self.with_versions(versions.collect()));
+            }
+        }
+        state
+    }
+
+    /// Returns the start that a new version with this lineage keeps. It also keeps that of an era which was undone,
+    /// because clients may still have contexts of that era.
+    pub(crate) fn inherited_era_start(&self, lineage: &Lineage) -> Option<Lineage> {
+        let starts = self.era_starts();
+        let undone = starts.iter().find(|start| start.within(lineage));
+        undone.or_else(|| starts.iter().find(|start| lineage.begins_after(start))).cloned()
+    }
+
+    fn era_starts(&self) -> Vec<Lineage> {
+        let mut starts = Vec::from_iter(self.iter().filter_map(|(_, version)| version.era_start()));
+        starts.sort();
+        starts.dedup();
+        starts
+    }
+}
+
+/// Returns a version as it would be if no era had replaced the lineage `start`.
+fn without_era(dot: Dot, version: &Version, start: &Lineage) -> Version {
+    let mut past = Past::of(dot, version);
+    let era = start.clone().shortened().era;
+    for lineage in past.lineages_mut().filter(|lineage| lineage.era == era) {
+        lineage.era = start.era;
+        lineage.dots.join(&start.dots);
+    }
+    let mut version = version.clone();
+    if let Some(ancestry) = &mut version.ancestry {
+        ancestry.lineage = past.ancestors()[0].lineage.clone();
+        ancestry.past = past.encode();
+    }
+    version
+}
