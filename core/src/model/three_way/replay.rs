@@ -10,7 +10,9 @@ use super::steps::{self, Before, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
+use crate::model::version::{
+    Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version, delete_before_all,
+};
 use std::cmp::Reverse;
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
@@ -61,6 +63,7 @@ fn find_beside_deletes(
     pasts: &mut [Past],
     mutant: Option<Mutant>,
 ) -> Option<(Place, Vec<Step>)> {
+    inherit_deletes(pasts);
     if pasts.iter().take(state.values().count()).any(|past| may_undo_delete(past, pasts)) {
         return None;
     }
@@ -82,6 +85,26 @@ fn find_beside_deletes(
         deleted.join(&Lineage::of_version(*dot, version).dots);
     }
     steps::find(state, pasts, &deleted, mutant)
+}
+
+/// Gives each version the delete after which its document was created. If its editor has changed nodes, only an earlier,
+/// hidden version keeps that.
+fn inherit_deletes(pasts: &mut [Past]) {
+    let mut order = Vec::from_iter(0..pasts.len());
+    order.sort_by_key(|version| pasts[*version].ancestors()[0].lineage.depth());
+    for &earlier in &order {
+        let source = pasts[earlier].ancestors();
+        let Some(index) = delete_before_all(source.iter()) else { continue };
+        let (value, delete) = (source[0].lineage.clone(), source[index].clone());
+        for later in pasts.iter_mut().filter(|later| later.deleted().is_none()) {
+            let mut lineages = later.ancestors().iter().map(|kept| &kept.lineage);
+            if lineages.clone().any(|lineage| *lineage == value)
+                && lineages.all(|it| delete.lineage.within(it))
+            {
+                later.push(delete.clone(), None, None);
+            }
+        }
+    }
 }
 
 /// Returns whether `version` descends from a delete, and lacks a put without a base that has not seen that delete. In

@@ -60,6 +60,11 @@ impl Version {
         }
         true
     }
+
+    /// Returns whether this is a delete, and not an expired value whose bytes were dropped.
+    pub(crate) fn is_delete(&self) -> bool {
+        self.content == Content::Tombstone && self.expires_at.is_none()
+    }
 }
 
 impl KeyState {

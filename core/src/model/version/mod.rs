@@ -58,7 +58,7 @@ pub use past::{Ancestor, Ancestry, Past, Pin, StoredEdit};
 pub(crate) use past::{PAST_ENTRIES_MAX, delete_before_all};
 pub use register::Register;
 pub use requests::Requests;
-pub(crate) use requests::{REQUESTS_MAX, StoredRequest};
+pub(crate) use requests::{REQUESTS_MAX, StoredRequest, WriteKind};
 pub use seen_requests::SeenRequests;
 pub use siblings::Siblings;
 pub use stamp::{Clock, SKEW_MS_MAX, Stamp};

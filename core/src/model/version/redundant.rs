@@ -1,14 +1,14 @@
 //! Hides the versions that add nothing to their siblings, in keyspaces that keep ancestors (R19).
 //!
-//! A version is *redundant* if each write in its lineage is also in a sibling, or is an attempt of a request that has
-//! been stored again. For example, a node is cut off and stores Ada's put, she retries it elsewhere, and then deletes
-//! the key. The version that returns with the node must not hide her delete.
+//! A version is *redundant* if each write in its lineage is also in a sibling, is an attempt of a request that has been
+//! stored again, or adds no edit. For example, a node is cut off and stores Ada's put, she retries it elsewhere, and
+//! then deletes the key. The version that returns with the node must not hide her delete.
 //!
 //! A merge of states cannot drop such a version, because whether it is redundant depends on its siblings, and the
 //! result would depend on the order of merges. It stays until a write replaces it. Everything that interprets a state
 //! uses [`Siblings::visible`] instead. See `docs/decisions/ancestors.md`.
 
-use super::{DotSet, Lineage, RequestMark, SeenRequests, Siblings, Version};
+use super::{DotSet, Lineage, RequestMark, SeenRequests, Siblings, Version, WriteKind};
 use crate::base::id::Dot;
 use std::collections::BTreeSet;
 
@@ -38,12 +38,12 @@ impl Siblings {
         });
         // This rule relies on the retry being visible, so it must come before the next, which may hide a retry.
         redundant.extend(remove(&mut remaining, |candidate, others| {
-            candidate.adds_only(others, |mark| self.seen().contains(mark.dot()))
+            candidate.adds_only(self, others, |mark| self.seen().contains(mark.dot()))
         }));
         let has_unreceived = remaining.iter().any(|candidate| !candidate.unreceived.is_empty());
         if remaining.len() > 1 && (has_unreceived || self.repeats_request_of(&remaining)) {
             redundant.extend(remove(&mut remaining, |candidate, others| {
-                candidate.adds_only(others, |mark| self.has_attempt_in(others, mark))
+                candidate.adds_only(self, others, |mark| self.has_attempt_in(others, mark))
             }));
         }
         redundant
@@ -97,14 +97,35 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Returns whether the version is a duplicate attempt, and so are all its other writes that `others` lack.
-    fn adds_only(&self, others: &[Candidate], is_duplicate: impl Fn(RequestMark) -> bool) -> bool {
-        if others.is_empty() || !self.version.request.is_some_and(&is_duplicate) {
+    /// Returns whether the version is a duplicate attempt or a write-back, and all its edits that `others` lack are
+    /// duplicates.
+    fn adds_only(
+        &self,
+        state: &Siblings,
+        others: &[Candidate],
+        is_duplicate: impl Fn(RequestMark) -> bool,
+    ) -> bool {
+        let is_write_back = self.version.receipt.is_some() && self.version.content.value().is_some();
+        if !is_write_back && !self.version.request.is_some_and(&is_duplicate) {
+            return false;
+        }
+        // Beside other values, a write-back still saves their join some steps.
+        let others = Vec::from_iter(others.iter().filter(|it| !is_write_back || it.version.is_delete()));
+        if others.is_empty() {
             return false;
         }
         let mut rest = self.lineage.clone();
-        for write in self.version.requests().filter(|write| is_duplicate(write.mark)) {
-            rest.dots = rest.dots.minus(&write.span());
+        for write in self.version.writes() {
+            if write.kind == WriteKind::WriteBack || is_duplicate(write.mark) {
+                rest.dots = rest.dots.minus(&write.span());
+            }
+        }
+        // A retry that has created the document again must keep its delete in force against the other values.
+        let is_abandoned = self.version.request.is_some_and(|mark| state.seen().contains(mark.dot()));
+        if is_abandoned || others.iter().all(|other| other.version.is_delete()) {
+            for write in state.requests().filter(|write| write.kind == WriteKind::Deleted) {
+                rest.dots = rest.dots.minus(&write.span());
+            }
         }
         // The retry of a stale put has added only its own change to a successor, so no sibling has its original.
         let had_writes = !rest.dots.is_empty();

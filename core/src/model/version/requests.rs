@@ -1,7 +1,7 @@
 //! The requests behind the newest writes in a version's lineage. They show which writes are attempts of one request.
 //!
 //! ```text
-//!   per write, newest first:  0, or 1 and its actor if that changes │ counter │ length of its span │ mark, 16 B
+//!   per write, newest first:  kind and actor, or 0 for an edit of the last actor │ counter │ length of its span │ mark, 16 B
 //!   if a coordinator has begun an era:  0, 0, 1 │ length │ the lineage that the era stands for
 //!   if the client named requests of unreceived writes:  0, 0, 0 │ per request: its hash, 8 B
 //! ```
@@ -10,7 +10,7 @@
 //! edits, it therefore is short, and a delete has one too.
 
 use super::{DotSet, Lineage, RequestMark, SeenRequests, Siblings, Version};
-use crate::base::id::{ActorId, Dot};
+use crate::base::id::{ActorId, Dot, RequestId};
 use crate::base::wire::{Fields, Reader, VARINT_BYTES_MAX, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -31,9 +31,28 @@ pub(crate) struct StoredRequest {
     /// Where the write's span starts in a lineage.
     pub(crate) previous: u64,
     pub(crate) mark: RequestMark,
+    pub(crate) kind: WriteKind,
+}
+
+/// What a write contributes to a version. A node reads a kind that it does not know as an edit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    /// A client's write, which must not be lost.
+    Edit = 1,
+    /// A delete that has been replaced, or a write that it had seen.
+    Deleted = 2,
+    /// A stored resolution, which only joins other writes.
+    WriteBack = 3,
 }
 
 impl StoredRequest {
+    /// Describes a write-back. It has no request, so it gets a mark that no other write has.
+    pub(crate) fn write_back(dot: Dot, previous: u64) -> StoredRequest {
+        let id = (u128::from(dot.actor.0) << u64::BITS) | u128::from(dot.counter);
+        let mark = RequestMark::new(RequestId(id.to_be_bytes()), 0);
+        StoredRequest { dot, previous, mark, kind: WriteKind::WriteBack }
+    }
+
     /// Returns what the write adds to a lineage.
     pub(crate) fn span(&self) -> DotSet {
         DotSet::single(self.dot, self.previous)
@@ -59,7 +78,8 @@ impl Requests {
         let (mut listed, mut last_actor) = (Vec::<Dot>::with_capacity(count), None);
         let mut lowest_counter = u64::MAX;
         for index in 0..limit {
-            for StoredRequest { dot, previous, mark } in lists.iter().filter_map(|list| list.get(index)) {
+            for StoredRequest { dot, previous, mark, kind } in lists.iter().filter_map(|list| list.get(index))
+            {
                 // The counters of a sole coordinator descend, so its writes need no search.
                 if listed.len() == limit || (dot.counter >= lowest_counter && listed.contains(dot)) {
                     continue;
@@ -68,9 +88,11 @@ impl Requests {
                 lowest_counter = lowest_counter.min(dot.counter);
                 let is_other_actor = last_actor.replace(dot.actor) != Some(dot.actor);
                 let mut fields = Fields::<REQUEST_BYTES_MAX>::new();
-                fields.slice(&[u8::from(is_other_actor)]);
-                if is_other_actor {
+                if is_other_actor || *kind != WriteKind::Edit {
+                    fields.slice(&[*kind as u8]);
                     fields.slice(&dot.actor.0.to_be_bytes());
+                } else {
+                    fields.slice(&[0]);
                 }
                 fields.varint(dot.counter);
                 fields.varint(dot.counter - previous);
@@ -146,12 +168,18 @@ impl Requests {
 /// Decodes the next write of a list. `actor` is that of the write before it.
 #[inline]
 fn take_write(rest: &mut &[u8], actor: &mut Option<ActorId>) -> Option<StoredRequest> {
-    if take_array(rest)? != [0] {
+    let [tag] = take_array(rest)?;
+    let kind = match tag {
+        _ if tag == WriteKind::Deleted as u8 => WriteKind::Deleted,
+        _ if tag == WriteKind::WriteBack as u8 => WriteKind::WriteBack,
+        _ => WriteKind::Edit,
+    };
+    if tag != 0 {
         *actor = Some(ActorId(u64::from_be_bytes(take_array(rest)?)));
     }
     let dot = Dot { actor: (*actor)?, counter: take_varint(rest)? };
     let length = take_varint(rest).filter(|length| (1..=dot.counter).contains(length))?;
-    Some(StoredRequest { dot, previous: dot.counter - length, mark: RequestMark(take_array(rest)?) })
+    Some(StoredRequest { dot, previous: dot.counter - length, mark: RequestMark(take_array(rest)?), kind })
 }
 
 impl Version {
@@ -188,6 +216,11 @@ impl Version {
 
     /// Returns the newest writes of clients in the version's lineage, beginning with its own.
     pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
+        self.writes().filter(|write| write.kind != WriteKind::WriteBack)
+    }
+
+    /// Like [`Version::requests`], but with the write-backs.
+    pub(crate) fn writes(&self) -> impl Iterator<Item = StoredRequest> {
         self.ancestry.iter().flat_map(|ancestry| &ancestry.requests).flat_map(Requests::iter)
     }
 }
@@ -231,7 +264,12 @@ mod tests {
 
     fn write(actor: u64, counter: u64) -> StoredRequest {
         let dot = Dot { actor: ActorId(actor), counter };
-        StoredRequest { dot, previous: counter / 2, mark: RequestMark([counter as u8; 16]) }
+        StoredRequest {
+            dot,
+            previous: counter / 2,
+            mark: RequestMark([counter as u8; 16]),
+            kind: WriteKind::Edit,
+        }
     }
 
     #[test]

@@ -19,11 +19,11 @@ use crate::base::id::{Dot, Millis};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::{MemberState, Membership};
-use crate::model::catalog::Protocol;
+use crate::model::catalog::{DeleteSemantics, Protocol};
 use crate::model::version::{
     Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Era, FIRST_ATTEMPTS, Lineage,
     PAST_ENTRIES_MAX, Parent, Past, Pin, REQUESTS_MAX, RequestMark, Requests, SKEW_MS_MAX, Shown, Siblings,
-    StoredEdit, StoredRequest, Version, delete_before_all, is_document_missing,
+    StoredEdit, StoredRequest, Version, WriteKind, delete_before_all, is_document_missing,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
@@ -85,7 +85,13 @@ impl Write {
         }
         let previous = span_start(ctx, membership, &pasts, issued);
         lineage.dots.join(&DotSet::single(issued.dot, previous));
-        let request = mark.map(|mark| StoredRequest { dot: issued.dot, previous, mark });
+        let request = match (&self.change, mark) {
+            (_, Some(mark)) => Some(StoredRequest { dot: issued.dot, previous, mark, kind: WriteKind::Edit }),
+            (Change::Put { receipt: Some(_), .. } | Change::Delete { receipt: Some(_) }, None) => {
+                Some(StoredRequest::write_back(issued.dot, previous))
+            }
+            _ => None,
+        };
         let defers_era = self.target.entry.settings.merge_at_write && !mutant!(ctx, EraDuringPartition);
         let requests = lists_requests(cluster_view).then(|| Requests {
             defers_era,
@@ -235,13 +241,21 @@ impl Write {
         let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
         let descends_from =
             |dot| read.dots.contains(dot) || era_start.is_some_and(|it| it.dots.contains(dot));
+        // Under the other settings, a delete still counts against the concurrent writes that have yet to arrive.
+        let update_wins = self.target.entry.settings.delete_semantics == DeleteSemantics::UpdateWins;
         let mut lists = vec![Vec::from_iter(own)];
-        for (_, version) in siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter())) {
+        for (dot, version) in siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter())) {
             // A key that is rarely written keeps a short head, because all primaries have its earlier writes.
             let is_replicated = version.stamp.millis < settled_at.0;
             if !(is_last && is_replicated) {
                 let mut list = Vec::with_capacity(REQUESTS_MAX);
-                list.extend(version.requests().filter(|write| descends_from(write.dot)));
+                let is_deleted = update_wins && version.is_delete() && descends_from(*dot);
+                for mut write in version.writes().filter(|write| descends_from(write.dot)) {
+                    if is_deleted && write.kind == WriteKind::Edit {
+                        write.kind = WriteKind::Deleted;
+                    }
+                    list.push(write);
+                }
                 lists.push(list);
             }
         }

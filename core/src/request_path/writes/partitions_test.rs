@@ -46,6 +46,55 @@ fn stacked_attempts_undo_no_delete() {
 }
 
 #[test]
+fn attempt_after_a_delete_undoes_no_later_one() {
+    for is_retry in [false, true] {
+        check(merge_at_write(), GONE, &[], |scene, [a, b, _]| {
+            scene.split_at("id=1");
+            scene.update(a, "old=1");
+            scene.delete(a);
+            let patch = scene.patch("tea=1");
+            let (first, second) = if is_retry { (b, a) } else { (a, b) };
+            scene.send(first, &patch);
+            scene.retry(second, &patch);
+            scene.delete(b);
+        });
+    }
+}
+
+#[test]
+fn write_back_undoes_no_delete() {
+    for settings in [merge_at_write(), merge_at_read()] {
+        for has_attempt in [false, true] {
+            let settings = Settings { write_back_delay_ms: Some(2_000), ..settings.clone() };
+            check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
+                scene.split_at("id=1");
+                scene.update(a, "ada=1");
+                scene.update(b, "ben=1");
+                scene.deliver(a, b);
+                scene.deliver(b, a);
+                scene.set_links(true);
+                scene.cut_off(b);
+                let editor = scene.read(b);
+                let put = scene.edit(&editor, "tea=1");
+                if has_attempt {
+                    scene.retry(b, &put);
+                }
+                scene.delete(b);
+                for _ in 0..10 {
+                    scene.cluster.get(a, Level::Quorum);
+                    scene.cluster.get(c, Level::Quorum);
+                    scene.cluster.run_for(2_000);
+                }
+                assert_eq!(scene.stored(a).unwrap().live_dots().len(), 1, "the join was written back");
+                if has_attempt {
+                    scene.send(a, &put);
+                }
+            });
+        }
+    }
+}
+
+#[test]
 fn abandoned_retry_undoes_no_delete() {
     check(merge_at_write(), GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
         scene.set_links(false);
