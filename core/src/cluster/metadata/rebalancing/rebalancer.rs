@@ -176,11 +176,11 @@ impl MetadataService {
         }
         // A lost member's new disk is sent keys before it is listed. Tombstone GC does not ask that member
         // about keys outside its new scopes. A node that is invited under a former name is sent none, and cannot
-        // be declared lost. A leaving member hands its keys over if it runs, but its removal must not need it.
+        // be declared lost.
         let is_back = |(node, lost): &(&NodeId, &DiskId)| {
             layout.is_absent(**node)
                 && !layout.is_invited(**node)
-                && !(layout.is_leaving(**node) && membership.is_down(**node))
+                && !layout.is_leaving(**node)
                 && membership.has_replaced(**node, **lost)
         };
         if layout.phase() == Some(Phase::Settled) {
