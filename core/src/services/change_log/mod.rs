@@ -274,8 +274,9 @@ impl ChangeLogs {
     pub(crate) fn period(&mut self, ctx: &mut StepContext, view: LogView, limit_bytes: u64) {
         self.follow_boots(ctx, view.membership);
         let running_ms = view.membership.running_ms();
-        // A process that was paused has served nobody meanwhile.
-        let passed_ms = running_ms.saturating_sub(self.period_ms).min(2 * ctx.config.gossip_period_ms);
+        // A process that was paused, or is still joining, has served nobody meanwhile.
+        let passed_ms_max = if view.membership.is_serving() { 2 * ctx.config.gossip_period_ms } else { 0 };
+        let passed_ms = running_ms.saturating_sub(self.period_ms).min(passed_ms_max);
         self.period_ms = running_ms;
         self.write_gaps(ctx);
         if self.continue_loading(ctx) {

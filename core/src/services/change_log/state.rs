@@ -26,8 +26,8 @@ const PAGE_BYTES: usize = 256 << 10;
 pub(super) struct LogState {
     /// The entries up to this position are gone, or about to be removed.
     pub(super) trimmed: Position,
-    /// For how long the node has run since it began the log. Entries age by this clock, because no consumer can read
-    /// them while the node is down.
+    /// For how long the node has served since it began the log. Entries age by this clock, because no consumer can
+    /// read them while the node is down or joining.
     pub(super) clock_ms: u64,
     /// The entries, in the units in which they are trimmed, oldest first.
     pub(super) blocks: VecDeque<Block>,
