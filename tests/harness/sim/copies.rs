@@ -4,6 +4,7 @@
 
 use super::options::Options;
 use super::rng::SeededRng;
+use super::workload::ATOMIC_NAME;
 use super::world::World;
 use crate::properties::{Check, c42_level_pairs};
 use crate::quorums::Replication;
@@ -175,6 +176,10 @@ impl World {
             let was = Replication::of(&first.settings);
             in_force.iter().try_for_each(|now| c42_level_pairs::on_replication(name, &was, now))?;
             self.history.replications.record(first.id, self.now_us, in_force);
+        }
+        // The atomic keyspace has no keys in the history, but C55 depends on its copies too.
+        if let Some(entry) = metadata.catalog.keyspaces.get(ATOMIC_NAME) {
+            self.history.replications.record(entry.id, self.now_us, vec![Replication::of(&entry.settings)]);
         }
         for (keyspace, was) in before {
             let Some(now) = self.moves.factors.get(&keyspace).cloned() else { continue };
