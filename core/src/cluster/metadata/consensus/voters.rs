@@ -47,9 +47,23 @@ impl MetadataService {
         config: &Config,
         membership: &Membership,
     ) -> usize {
+        self.linked_voters(config, membership).len()
+    }
+
+    /// Returns the voters whose votes may count now.
+    fn linked_voters(&self, config: &Config, membership: &Membership) -> Vec<NodeId> {
         let linked =
             self.layout().voters.iter().filter(|node| **node == config.node || membership.is_linked(**node));
-        linked.filter(|node| self.may_be_listed(config, membership, **node)).count()
+        linked.filter(|node| self.may_be_listed(config, membership, **node)).copied().collect()
+    }
+
+    /// Returns whether a member last announced another disk than the listed one. The announcement may be older
+    /// than the metadata, so this is no reason to refuse a change.
+    fn announces_other_disk(&self, membership: &Membership, node: NodeId) -> bool {
+        match (self.layout().disks.get(&node), membership.boot_info_of(node)) {
+            (Some(listed), Some(boot_info)) => *listed != boot_info.disk,
+            _ => false,
+        }
     }
 
     /// Returns the error for a keyspace that is not in the metadata. A node with an empty disk can only be
@@ -166,7 +180,10 @@ impl MetadataService {
                 .or(layout.disks.get(&node).copied());
             layout.lose(node, disk.unwrap_or(DiskId(0)));
         }
-        let reachable = self.reachable_voters(config, membership);
+        // A disk that no member remembers is missing from its node's former disks.
+        let mut linked = self.linked_voters(config, membership);
+        linked.retain(|node| *node == config.node || !self.announces_other_disk(membership, *node));
+        let reachable = linked.len();
         if reachable >= self.layout().votes_needed()
             && !self.proposals.is_stuck(membership)
             && self.forked.is_empty()
