@@ -66,6 +66,24 @@ fn after_a_failed_sync_a_restart_makes_durable_whatever_it_serves() {
 }
 
 #[test]
+fn no_rotation_after_a_failed_sync() {
+    let fs = SimFs::new();
+    let options = Options { memtable_bytes: 16 << 20, idle_polls: 0, ..Options::stepped() };
+    let (db, _) = open_with(&fs, options).unwrap();
+    // With this many keys, the first idle poll starts an early flush.
+    db.write((0..5_000).map(|n| put(&format!("k{n}"), "1")).collect(), Durability::Sync).unwrap();
+    db.write(vec![put("unsynced", "2")], Durability::None).unwrap();
+    fs.inject(Fault::next(OpKind::Sync, FaultEffect::Io));
+    db.step();
+    assert!(matches!(db.get(b"k0"), Err(Error::Poisoned { .. })));
+    drop(db);
+    fs.crash(0);
+    let (db, _) = open(&fs).unwrap();
+    assert_eq!(db.get(b"k0").unwrap().unwrap().body, "1");
+    assert_eq!(db.get(b"unsynced").unwrap(), None);
+}
+
+#[test]
 fn failed_syncs_anywhere_poison_or_are_reported_and_lose_nothing() {
     for kind in [OpKind::Sync, OpKind::SyncDir, OpKind::Write, OpKind::Name, OpKind::Open] {
         for skip in 0..40 {

@@ -282,6 +282,9 @@ impl Inner {
 
     /// Seals the log and the memtable and starts the next ones. Does nothing while the memtable is empty.
     pub(super) fn rotate(&self, log: &mut LogState) -> Result<(), Error> {
+        // After a failed sync, another one can succeed although the data is lost. The next log would then record
+        // that data as durable. Check under the log's lock, because a sync may fail while the caller waits for it.
+        self.check_poison()?;
         if self.read_state().active.is_empty() {
             return Ok(());
         }
