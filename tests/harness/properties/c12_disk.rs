@@ -77,12 +77,21 @@ impl DurableWrites {
     pub fn done(&mut self, ticket: u64, done: bool) {
         let Some(ops) = self.pending.remove(&ticket).filter(|_| done) else { return };
         for op in ops {
-            self.alternatives.remove(key_of(&op));
+            if !matches!(op, WriteOp::Merge { .. }) {
+                self.alternatives.remove(key_of(&op));
+            }
             match op {
                 WriteOp::Put { key, record } if is_object(&key) => {
                     self.held.insert(key, vec![record]);
                 }
                 WriteOp::Merge { key, record } if is_object(&key) => {
+                    // A merge does not show which state the disk held, so each alternative must include it.
+                    if let Some(states) = self.alternatives.get_mut(&key) {
+                        *states = states
+                            .iter()
+                            .filter_map(|state| folded(&key, &[record.clone(), codec::record(state)]))
+                            .collect();
+                    }
                     let fragments = self.held.entry(key.clone()).or_default();
                     fragments.insert(0, record);
                     if fragments.len() > FRAGMENTS_MAX
