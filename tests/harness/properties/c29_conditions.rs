@@ -31,8 +31,9 @@ pub fn on_unchanged(history: &History, op: OpIndex, read: Quorum, context: &Cont
 /// may lack both those deletes and the values that they had replaced.
 fn is_replaced(history: &History, dot: Dot, context: &Context) -> bool {
     let has_seen_successor = history.came_after(dot).iter().any(|later| context.seen.contains(*later));
-    // All attempts of a request are one write.
-    let op = history.dots.get(&dot).and_then(|fact| fact.op);
+    // All attempts of a request are one write. One that was replaced before it was stored is known only by its reply.
+    let acknowledged = history.acknowledgements.iter().find(|ack| ack.dot == dot).map(|ack| ack.op);
+    let op = history.dots.get(&dot).and_then(|fact| fact.op).or(acknowledged);
     let has_seen_request = op.is_some()
         && history.dots.iter().any(|(other, fact)| fact.op == op && context.seen.contains(*other));
     has_seen_successor
