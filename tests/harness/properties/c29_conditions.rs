@@ -36,10 +36,18 @@ fn is_replaced(history: &History, dot: Dot, context: &Context) -> bool {
     let op = history.dots.get(&dot).and_then(|fact| fact.op).or(acknowledged);
     let has_seen_request = op.is_some()
         && history.dots.iter().any(|(other, fact)| fact.op == op && context.seen.contains(*other));
+    // Replacing one attempt removes the others, unless they have ancestors (docs/decisions/retries.md).
+    let goes_together = op.is_some_and(|op| !history.attempts_with_ancestors.contains_key(&op));
+    let is_attempt = |other: &Dot| {
+        *other == dot || (goes_together && history.dots.get(other).is_some_and(|fact| fact.op == op))
+    };
     has_seen_successor
         || has_seen_request
         || history.knows_duplicate(dot, &context.seen)
-        || history.dead_at.iter().any(|(later, dead)| context.seen.contains(*later) && dead.contains(&dot))
+        || history
+            .dead_at
+            .iter()
+            .any(|(later, dead)| context.seen.contains(*later) && dead.iter().any(is_attempt))
 }
 
 /// Returns whether garbage collection has agreed to remove `dot`. If the key is written during that round, it is not
