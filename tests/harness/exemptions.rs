@@ -100,6 +100,8 @@ pub enum Exemption {
     StepNotKept,
     /// documents.md, "Which edit wins, and who is told": the winner changed, and a third coordinator had written.
     ThirdCoordinator,
+    /// plugins.md: a report has only the first 64 discarded paths. The conflict log still has the edit as an input.
+    ReportFull,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.
     BaseNotSent,
     /// P1, and "When readers get siblings" in documents.md: a client has built on an edit that was then lost with a disk.

@@ -12,8 +12,8 @@ use crate::exemptions::Exemption;
 use crate::history::{Acknowledgement, History, KeyIndex, OpIndex};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
-use merganser_core::cluster::conflict::LogEntry;
-use merganser_core::model::plugin::Base;
+use merganser_core::cluster::conflict::{Answer, LogEntry};
+use merganser_core::model::plugin::{Base, REPORT_PATHS_MAX};
 use merganser_core::model::request::WriteMerge;
 use merganser_core::model::version::DotSet;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +73,8 @@ pub struct Ledger {
     pub patched_over: BTreeSet<EditId>,
     /// The edits that an entry of the conflict log reports as discarded, and has among its inputs.
     logged: BTreeSet<EditId>,
+    /// The values that a logged merge left out of its result, if its report had no room for more paths.
+    logged_with_full_report: BTreeSet<EditId>,
     /// The value that a field showed, by all its edits that the document had, and whether a third coordinator wrote.
     winners: BTreeMap<Vec<EditId>, (EditId, bool)>,
 }
@@ -99,6 +101,13 @@ impl Ledger {
             if inputs.iter().any(|input| input.shows(edit)) {
                 self.logged.insert(edit);
             }
+        }
+        if entry.report.as_ref().is_some_and(|report| report.discarded.len() == REPORT_PATHS_MAX)
+            && let Answer::Value { value, .. } = &entry.answer
+            && let Some(result) = Document::decode(value)
+        {
+            let edits = inputs.iter().flat_map(|input| input.fields.values());
+            self.logged_with_full_report.extend(edits.filter(|edit| !result.shows(**edit)));
         }
     }
 
@@ -251,7 +260,9 @@ pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], live: &[Dot]
             || ledger.logged.contains(&edit)
             || (shown.len() > 1
                 && ledger.stored.iter().any(|it| live.contains(&it.dot) && it.document.shows(edit)));
-        if !is_accounted_for {
+        if !is_accounted_for
+            && !Exemption::ReportFull.applies_if(ledger.logged_with_full_report.contains(&edit))
+        {
             return violated("C46", format!("edit {edit} was discarded in silence; the key has {shown:?}"));
         }
     }
