@@ -41,6 +41,8 @@ fn a_new_era_waits_until_the_partition_heals() {
         }
         assert_eq!(scene.heal() == "ben=1 id=1 n=70", mutant.is_none());
         if mutant.is_none() {
+            // This write stores the join. An era waits until the other nodes have been heard since.
+            scene.update(0, "n=0");
             scene.cluster.run_for(61_000);
             let mut ada = scene.read(0);
             scene.count(0, "n", 20);
