@@ -194,14 +194,9 @@ fn was_lost(history: &History, edit: EditId) -> bool {
     let ledger = &history.ledger;
     let is_of_edit = |ack: &&Acknowledgement| ledger.sent.get(&ack.op) == Some(&edit);
     let mut acks = history.acknowledgements.iter().filter(is_of_edit).peekable();
-    let is_lost = if acks.peek().is_some() {
-        acks.all(|ack| history.is_excused(ack))
-    } else {
-        // A read can return a write that was never acknowledged, and that only one disk has.
-        let last = ledger.stored.iter().rfind(|write| write.edit == Some(edit));
-        last.is_some_and(|write| write.precedes_disk_loss(history))
-    };
-    Exemption::BaseLostWithDisk.applies_if(ledger.unreceived.contains(&edit) && is_lost)
+    Exemption::BaseLostWithDisk.applies_if(
+        ledger.unreceived.contains(&edit) && acks.peek().is_some() && acks.all(|ack| history.is_excused(ack)),
+    )
 }
 
 /// Returns whether an edit was resent in a case that docs/concepts/documents.md lists under "Resent edits".

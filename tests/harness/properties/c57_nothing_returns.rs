@@ -92,12 +92,6 @@ impl Stored {
         history.ledger.stored.iter().filter(is_duplicate)
     }
 
-    /// Returns whether a copy of the key was lost after this write.
-    pub(super) fn precedes_disk_loss(&self, history: &History) -> bool {
-        let key = &history.keys[self.key];
-        history.issued_us(self.dot).is_some_and(|at_us| history.losses.copies_lost_since(key, at_us) > 0)
-    }
-
     fn is_first_attempt_of(&self, retry: &Stored) -> bool {
         self.is_first_attempt && self.op == retry.op
     }
@@ -305,7 +299,8 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
 
 /// Returns whether the replicas have not `seen` a write, and a disk was lost after it was stored.
 fn is_lost(history: &History, write: &Stored, seen: &DotSet) -> bool {
+    let key = &history.keys[write.key];
     !seen.contains(write.dot)
         && !history.was_collected(write.key, write.dot, Stamp::default())
-        && write.precedes_disk_loss(history)
+        && history.issued_us(write.dot).is_some_and(|at_us| history.losses.copies_lost_since(key, at_us) > 0)
 }
