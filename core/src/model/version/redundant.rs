@@ -97,21 +97,14 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Returns whether the version is a duplicate attempt or a write-back, and all its edits that `others` lack are
-    /// duplicates.
+    /// Returns whether the version is a duplicate attempt, and so are all its other edits that `others` lack.
     fn adds_only(
         &self,
         state: &Siblings,
         others: &[Candidate],
         is_duplicate: impl Fn(RequestMark) -> bool,
     ) -> bool {
-        let is_write_back = self.version.receipt.is_some() && self.version.content.value().is_some();
-        if !is_write_back && !self.version.request.is_some_and(&is_duplicate) {
-            return false;
-        }
-        // Beside other values, a write-back still saves their join some steps.
-        let others = Vec::from_iter(others.iter().filter(|it| !is_write_back || it.version.is_delete()));
-        if others.is_empty() {
+        if others.is_empty() || !self.version.request.is_some_and(&is_duplicate) {
             return false;
         }
         let mut rest = self.lineage.clone();
