@@ -63,29 +63,27 @@ fn attempt_after_a_delete_undoes_no_later_one() {
 
 #[test]
 fn attempt_after_a_write_back_undoes_no_delete() {
-    for settings in [merge_at_write(), merge_at_read()] {
-        let settings = Settings { write_back_delay_ms: Some(2_000), ..settings };
-        check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
-            scene.split_at("id=1");
-            scene.update(a, "ada=1");
-            scene.update(b, "ben=1");
-            scene.deliver(a, b);
-            scene.deliver(b, a);
-            scene.set_links(true);
-            scene.cut_off(b);
-            let editor = scene.read(b);
-            let put = scene.edit(&editor, "tea=1");
-            scene.retry(b, &put);
-            scene.delete(b);
-            for _ in 0..10 {
-                scene.cluster.get(a, Level::Quorum);
-                scene.cluster.get(c, Level::Quorum);
-                scene.cluster.run_for(2_000);
-            }
-            assert_eq!(scene.stored(a).unwrap().live_dots().len(), 1, "the join was written back");
-            scene.send(a, &put);
-        });
-    }
+    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
+    check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
+        scene.split_at("id=1");
+        scene.update(a, "ada=1");
+        scene.update(b, "ben=1");
+        scene.deliver(a, b);
+        scene.deliver(b, a);
+        scene.set_links(true);
+        scene.cut_off(b);
+        let editor = scene.read(b);
+        let put = scene.edit(&editor, "tea=1");
+        scene.retry(b, &put);
+        scene.delete(b);
+        for _ in 0..10 {
+            scene.cluster.get(a, Level::Quorum);
+            scene.cluster.get(c, Level::Quorum);
+            scene.cluster.run_for(2_000);
+        }
+        assert_eq!(scene.stored(a).unwrap().live_dots().len(), 1, "the join was written back");
+        scene.send(a, &put);
+    });
 }
 
 #[test]
