@@ -21,13 +21,14 @@ impl Siblings {
 
     /// Returns the dots of the redundant versions.
     pub fn redundant_dots(&self) -> Vec<Dot> {
-        if self.len() < 2 || !self.iter().any(|(_, version)| version.lists_requests()) {
-            return Vec::new();
-        }
         self.in_common_era(None).find_redundant()
     }
 
-    fn find_redundant(&self) -> Vec<Dot> {
+    /// Like [`Siblings::redundant_dots`], for a state that is already in a common era.
+    pub(super) fn find_redundant(&self) -> Vec<Dot> {
+        if self.len() < 2 || !self.iter().any(|(_, version)| version.lists_requests()) {
+            return Vec::new();
+        }
         let mut remaining = Vec::from_iter(self.iter().map(|entry| Candidate::of(entry, self)));
         remaining.sort_by_key(|candidate| candidate.version.stamp);
         let mut redundant = remove(&mut remaining, |candidate, others| {

@@ -262,7 +262,8 @@ impl Siblings {
 
     /// Returns the state as readers see it: in a common era, and without its expired and redundant versions.
     pub(super) fn live_at(&self, now: Millis) -> Cow<'_, Siblings> {
-        let (all, redundant) = (self.in_common_era(None), self.redundant_dots());
+        let all = self.in_common_era(None);
+        let redundant = all.find_redundant();
         if redundant.is_empty() && !self.iter().any(|(_, version)| version.is_expired(now)) {
             return all;
         }
