@@ -29,7 +29,6 @@ use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -49,6 +48,19 @@ const SOLE_WRITES: usize = 16;
 
 /// The index of a [`Past`], and of an ancestor in it.
 pub(super) type Place = (usize, usize);
+
+/// What a new version is made from, in an era that can be compared with its client's.
+#[derive(Clone, Copy)]
+struct Sources<'a> {
+    /// The coordinator's state.
+    siblings: &'a Siblings,
+    /// The versions that the write's merge has read.
+    inputs: Option<&'a Siblings>,
+    /// The pasts of the unexpired versions of both.
+    pasts: &'a [Past],
+    /// The lineage that the client had.
+    read: &'a Lineage,
+}
 
 impl Write {
     /// Returns the ancestry of the version that this write adds to `siblings`, if the keyspace keeps ancestors.
@@ -78,7 +90,8 @@ impl Write {
         let read = lineage.clone();
         let unexpired = || siblings.iter().filter(|(_, version)| !version.is_expired(wall));
         let mut pasts: Vec<Past> = unexpired().map(|(dot, version)| Past::of(*dot, version)).collect();
-        for (dot, version) in self.inputs_for(&read).iter().flat_map(|inputs| inputs.iter()) {
+        let inputs = self.inputs.as_ref().map(|inputs| inputs.in_common_era(Some(&read)));
+        for (dot, version) in inputs.iter().flat_map(|inputs| inputs.iter()) {
             if !version.is_expired(wall) && siblings.iter().all(|(live, _)| live != dot) {
                 pasts.push(Past::of(*dot, version));
             }
@@ -93,9 +106,10 @@ impl Write {
             _ => None,
         };
         let defers_era = self.target.entry.settings.merge_at_write && !mutant!(ctx, EraDuringPartition);
+        let sources = Sources { siblings, inputs: inputs.as_deref(), pasts: &pasts, read: &read };
         let requests = lists_requests(cluster_view).then(|| Requests {
             defers_era,
-            ..self.requests(ctx, cluster_view, siblings, &pasts, (&read, era_start.as_ref()), request)
+            ..self.requests(ctx, cluster_view, sources, era_start.as_ref(), request)
         });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
@@ -209,11 +223,6 @@ impl Write {
         Some(Box::new(Ancestry { lineage, past: if fits { encoded } else { Bytes::new() }, requests }))
     }
 
-    /// Returns the versions that the write's merge has read, so that they can be compared with the lineage `read`.
-    fn inputs_for(&self, read: &Lineage) -> Option<Cow<'_, Siblings>> {
-        Some(self.inputs.as_ref()?.in_common_era(Some(read)))
-    }
-
     /// Returns the parent of a write whose client has read nothing. An empty lineage cannot be compared with a hashed
     /// era. Beside a document that has one, a put therefore counts as an edit of nothing that follows that document.
     fn parent_of_creation(&self, siblings: &Siblings, wall: Millis) -> Parent {
@@ -227,16 +236,16 @@ impl Write {
         Parent { lineage: Lineage::default(), shown: Shown::Unknown }
     }
 
-    /// Returns the list of requests for a new version, whose client had the lineage `read`.
+    /// Returns the list of requests for a new version.
     fn requests(
         &self,
         ctx: &StepContext,
         cluster_view: &ClusterView,
-        siblings: &Siblings,
-        pasts: &[Past],
-        (read, era_start): (&Lineage, Option<&Lineage>),
+        sources: Sources,
+        era_start: Option<&Lineage>,
         own: Option<StoredRequest>,
     ) -> Requests {
+        let Sources { siblings, read, .. } = sources;
         let (seen, settled_at) = (self.seen(), self.settled_at(ctx, cluster_view.membership));
         let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
         let descends_from =
@@ -262,7 +271,7 @@ impl Write {
         let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
         let limit = if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 };
         let mut requests = Requests {
-            unreceived: self.unreceived(ctx, cluster_view, siblings, pasts, read),
+            unreceived: self.unreceived(ctx, cluster_view, sources),
             ..Requests::join(&lists, limit)
         };
         if let Some(start) = era_start {
@@ -278,46 +287,35 @@ impl Write {
         requests
     }
 
-    /// Returns the writes in the lineage `read` whose versions this node has not received.
-    fn unreceived(
-        &self,
-        ctx: &StepContext,
-        cluster_view: &ClusterView,
-        siblings: &Siblings,
-        pasts: &[Past],
-        read: &Lineage,
-    ) -> DotSet {
+    /// Returns the writes in the client's lineage whose versions this node has not received.
+    fn unreceived(&self, ctx: &StepContext, cluster_view: &ClusterView, sources: Sources) -> DotSet {
+        let Sources { siblings, inputs, read, .. } = sources;
         // What earlier versions still lack after so long was lost or collected, and must not be awaited forever.
         let is_healed = self.is_connected(ctx, cluster_view);
         let mut unreceived = read.dots.clone();
         // A version that was merged is not awaited either, even if this node's disk has since failed to store it.
-        for state in [siblings].into_iter().chain(self.inputs_for(read).as_deref()) {
+        for state in [siblings].into_iter().chain(inputs) {
             unreceived =
                 unreceived.minus(&if is_healed { state.seen_or_inherited() } else { state.received() });
         }
         if self.target.entry.settings.merge_at_write
             && !matches!(self.change, Change::Put { receipt: Some(_), .. })
         {
-            unreceived.join(&self.unknown_original(siblings, pasts, read, is_healed));
+            unreceived.join(&self.unknown_original(sources, is_healed));
         }
         unreceived
     }
 
     /// Returns the writes of the client's document that may have been deleted (see `model::version::original`). The
     /// key's context can cover those although no version has them, so it does not count here.
-    fn unknown_original(
-        &self,
-        siblings: &Siblings,
-        pasts: &[Past],
-        read: &Lineage,
-        is_healed: bool,
-    ) -> DotSet {
+    fn unknown_original(&self, sources: Sources, is_healed: bool) -> DotSet {
+        let Sources { siblings, inputs, pasts, read } = sources;
         let mut original = read.dots.clone();
         if let Some(Era::Submitted { merge, .. }) = read.era {
             original.join(&DotSet::only(merge));
         }
         let mut received = siblings.received_by_versions();
-        if let Some(inputs) = self.inputs_for(read) {
+        if let Some(inputs) = inputs {
             received.join(&inputs.received_by_versions());
         }
         // An editor's lineage does not list the writes from before its merge.
