@@ -17,6 +17,7 @@ mod ancestors;
 mod ancestors_test;
 mod change;
 mod condition;
+mod connectivity;
 #[cfg(test)]
 mod document_scene_test;
 mod driver;

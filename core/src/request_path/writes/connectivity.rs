@@ -1,0 +1,40 @@
+//! Infers from their connections whether a key's other nodes have received its writes.
+
+use super::Write;
+use super::pins::{REPAIR_MS_MAX, REPLICATION_MS_MAX};
+use crate::base::id::Millis;
+use crate::base::mutant::mutant;
+use crate::cluster::membership::Membership;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::step::StepContext;
+
+impl Write {
+    /// Returns whether all nodes that may hold the key have been reachable for long enough to have exchanged their
+    /// writes.
+    pub(super) fn is_connected(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
+        let scope = cluster_view.replica_map(&self.target).scope(self.target.token);
+        let mut others = scope.into_iter().filter(|node| *node != ctx.config.node);
+        others.all(|node| cluster_view.membership.up_for_ms(node) >= REPLICATION_MS_MAX)
+    }
+
+    /// Returns the latest time since which every other primary has sent a message.
+    pub(super) fn all_heard_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
+        let mut heard_at = membership.wall_time(ctx.now);
+        for node in self.primaries.iter().filter(|node| **node != ctx.config.node) {
+            heard_at = heard_at.min(membership.last_message_at(*node, ctx.now));
+        }
+        heard_at
+    }
+
+    /// Returns a time before which all primaries must have received the key's writes. A message alone does not
+    /// show that: after a network partition, heartbeats arrive long before the data.
+    pub(super) fn settled_at(&self, ctx: &StepContext, membership: &Membership) -> Millis {
+        let heard_at = self.all_heard_at(ctx, membership);
+        let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
+        let is_repaired = others.all(|node| membership.heard_for_ms(*node) >= REPAIR_MS_MAX);
+        if mutant!(ctx, UnpinsOnHeartbeat) {
+            return heard_at;
+        }
+        if is_repaired { Millis(heard_at.0.saturating_sub(REPLICATION_MS_MAX)) } else { Millis(0) }
+    }
+}
