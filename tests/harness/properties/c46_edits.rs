@@ -160,7 +160,7 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
             return violated("C46", format!("edit {id} was applied {count} times in {shown:?}"));
         }
         if let Some(missing) = edit.base.tally.keys().find(|older| {
-            has.get(**older as usize) != Some(&true) && is_kept(older) && !was_lost(history, **older)
+            has.get(**older as usize) != Some(&true) && is_kept(older) && !was_lost(history, shown, **older)
         }) {
             return violated("C46", format!("edit {id} was based on edit {missing}, which {shown:?} lacks"));
         }
@@ -190,13 +190,22 @@ fn check_items(history: &History, shown: &Document) -> Check {
 }
 
 /// Returns whether a client built on an edit that its next coordinator lacked, and whose copies were then lost (P1).
-fn was_lost(history: &History, edit: EditId) -> bool {
+fn was_lost(history: &History, shown: &Document, edit: EditId) -> bool {
     let ledger = &history.ledger;
     let is_of_edit = |ack: &&Acknowledgement| ledger.sent.get(&ack.op) == Some(&edit);
     let mut acks = history.acknowledgements.iter().filter(is_of_edit).peekable();
-    Exemption::BaseLostWithDisk.applies_if(
-        ledger.unreceived.contains(&edit) && acks.peek().is_some() && acks.all(|ack| history.is_excused(ack)),
-    )
+    let is_lost = if acks.peek().is_some() {
+        acks.all(|ack| history.is_excused(ack))
+    } else {
+        // A read can return an unacknowledged document. If all of it is then lost, nodes cannot tell it from one that
+        // was deleted and collected (docs/decisions/merging-at-write.md, "A collected document is not awaited").
+        let is_gone = |write: &Stored| {
+            write.precedes_disk_loss(history) && !write.document.tally.keys().any(|id| shown.has(*id))
+        };
+        let mut writes = ledger.stored.iter().filter(|write| write.edit == Some(edit)).peekable();
+        writes.peek().is_some() && writes.all(is_gone)
+    };
+    Exemption::BaseLostWithDisk.applies_if(ledger.unreceived.contains(&edit) && is_lost)
 }
 
 /// Returns whether an edit was resent in a case that docs/concepts/documents.md lists under "Resent edits".

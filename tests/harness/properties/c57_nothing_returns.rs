@@ -48,6 +48,8 @@ pub struct Stored {
     /// The edit that the write applied, or `None` for a resolution.
     pub edit: Option<EditId>,
     key: KeyIndex,
+    /// The machine that coordinated the write.
+    node: usize,
     /// The request, or `None` for a resolution.
     pub op: Option<OpIndex>,
     /// The stored value.
@@ -82,7 +84,7 @@ impl Stored {
             }
         }
         let edit = fact.op.and_then(|op| ledger.sent.get(&op).copied());
-        Stored { dot, edit, key: fact.key, op: fact.op, document, lineage, is_first_attempt, found }
+        Stored { dot, edit, key: fact.key, node, op: fact.op, document, lineage, is_first_attempt, found }
     }
 
     /// Returns the other writes of the same edit.
@@ -90,6 +92,12 @@ impl Stored {
         let is_duplicate =
             |other: &&Stored| self.edit.is_some() && other.edit == self.edit && other.dot != self.dot;
         history.ledger.stored.iter().filter(is_duplicate)
+    }
+
+    /// Returns whether the coordinator lost its disk after this write.
+    pub(super) fn precedes_disk_loss(&self, history: &History) -> bool {
+        let Some(issued_us) = history.issued_us(self.dot) else { return false };
+        history.losses.disk_losses().any(|(at_us, node)| node == self.node && at_us >= issued_us)
     }
 
     fn is_first_attempt_of(&self, retry: &Stored) -> bool {
