@@ -10,6 +10,9 @@
 //!
 //! A joining node answers no data message and coordinates nothing. A leaving node sends nothing at all; the
 //! server then sets its data directory aside and restarts with an empty one.
+//!
+//! A member whose disk was declared lost also waits until the metadata lists its new disk. Until then, membership
+//! changes do not wait for it, so it could be removed with writes that it has acknowledged.
 
 use super::last_copies::Outdated;
 use super::own_disk::{DiskReports, DiskVerdict};
@@ -36,6 +39,8 @@ const RETRY_AFTER_MS: u32 = 50;
 /// The node's progress in joining the cluster since it booted.
 pub(super) struct JoinState {
     service: Service,
+    /// Whether the metadata says that this member has lost its disk, and lists no new one.
+    is_absent: bool,
     /// The progress of reading the stored member records.
     read: ReadProgress,
     /// The tick at boot. If this disk is current, no member knows a higher tick from an earlier boot.
@@ -59,6 +64,8 @@ pub(super) struct JoinState {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Service {
     Joining,
+    /// The node takes part in the metadata log, but serves no keys until its new disk is listed.
+    AwaitingListing,
     Serving,
     Leaving,
 }
@@ -86,6 +93,7 @@ impl JoinState {
     pub(super) fn booted(tick: u64) -> JoinState {
         JoinState {
             service: Service::Joining,
+            is_absent: false,
             read: ReadProgress::Needed,
             booted_tick: tick,
             answered: BTreeSet::new(),
@@ -107,6 +115,14 @@ impl JoinState {
     pub(super) fn stop_serving(&mut self) {
         debug_assert!(self.service != Service::Leaving, "R16: a leaving process never returns to joining");
         self.service = Service::Joining;
+    }
+
+    /// Records whether the metadata counts this member as absent. An empty disk may serve before it learns that.
+    pub(super) fn set_absent(&mut self, is_absent: bool) {
+        self.is_absent = is_absent;
+        if is_absent && self.service == Service::Serving {
+            self.service = Service::AwaitingListing;
+        }
     }
 
     /// Discards the reports of a member that has left.
@@ -140,6 +156,11 @@ impl Membership {
     /// Returns whether this node serves keys.
     pub(crate) fn is_serving(&self) -> bool {
         self.join_state.service == Service::Serving
+    }
+
+    /// Returns whether this node serves keys, or only waits for its disk to be listed.
+    pub(crate) fn has_joined(&self) -> bool {
+        matches!(self.join_state.service, Service::AwaitingListing | Service::Serving)
     }
 
     /// Returns whether a member has verified and stored this boot, or there is no other member.
@@ -244,7 +265,7 @@ impl Membership {
     pub(crate) fn is_verified(&self, config: &Config) -> bool {
         let is_gone =
             |node: &NodeId| self.lost.get(node).is_some_and(|disk| !self.has_replaced(*node, *disk));
-        self.is_serving()
+        self.has_joined()
             && self.disk_verdict() == DiskVerdict::Undisputed
             && (self.is_boot_stored()
                 || self.peers.iter().all(|(node, peer)| peer.is_candidate || is_gone(node)))
@@ -278,6 +299,9 @@ impl Membership {
             DiskVerdict::Disputed => return,
             DiskVerdict::Undisputed => {}
         }
+        if self.join_state.service == Service::AwaitingListing {
+            return self.serve_unless_absent(ctx);
+        }
         if !self.join_state.is_joining() || !self.join_state.has_read_records() || !self.identity.is_durable()
         {
             return;
@@ -293,19 +317,27 @@ impl Membership {
             && self.join_state.catalog == CatalogCheck::Equal
             && (!self.join_state.recognised.is_empty() || all_answered);
         if is_alone || is_known || timeout_is_over {
-            let recognised = !self.join_state.recognised.is_empty();
-            self.join_state.service = Service::Serving;
-            // Raise the tick, so that an image from before this boot stays outdated however often it boots in
-            // isolation.
-            if self.is_boot_stored() {
-                self.bump_tick(ctx);
-            }
-            ctx.effects.push(Effect::Notice(Notice::Joined { recognised }));
-            if self.identity.now().rebuilding {
-                self.actions.push(Action::Rebuild);
-            }
-            self.actions.extend(self.links.iter().copied().map(Action::Reachable));
+            self.serve_unless_absent(ctx);
         }
+    }
+
+    fn serve_unless_absent(&mut self, ctx: &mut StepContext) {
+        if self.join_state.is_absent {
+            self.join_state.service = Service::AwaitingListing;
+            return;
+        }
+        let recognised = !self.join_state.recognised.is_empty();
+        self.join_state.service = Service::Serving;
+        // Raise the tick, so that an image from before this boot stays outdated however often it boots in
+        // isolation.
+        if self.is_boot_stored() {
+            self.bump_tick(ctx);
+        }
+        ctx.effects.push(Effect::Notice(Notice::Joined { recognised }));
+        if self.identity.now().rebuilding {
+            self.actions.push(Action::Rebuild);
+        }
+        self.actions.extend(self.links.iter().copied().map(Action::Reachable));
     }
 
     /// Has this disk set aside, once no other process of this name is alive and the other replicas are

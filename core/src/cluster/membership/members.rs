@@ -37,9 +37,10 @@ impl Membership {
         let (layout, own) = (&metadata.layout, self.own.node);
         let awaits_metadata = ctx.config.invited_at.is_some() && metadata.is_blank();
         self.is_member = layout.has(own) && !awaits_metadata;
-        if !self.is_member && self.is_serving() {
+        if !self.is_member && self.has_joined() {
             self.join_state.stop_serving();
         }
+        self.join_state.set_absent(layout.absent().any(|node| node == own));
         let gone: Vec<NodeId> =
             self.peers.keys().copied().filter(|peer| layout.nodes().all(|node| node != *peer)).collect();
         gone.into_iter().for_each(|node| self.remove_peer(node));

@@ -30,9 +30,14 @@ impl Membership {
     /// Returns whether data messages can reach `node`. No other node is reachable while this one does not
     /// serve.
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
+        node == self.own.node || (self.is_serving() && self.is_in_contact(node))
+    }
+
+    /// Like [`Membership::is_reachable`], but for the metadata log, which a node uses before its disk is listed.
+    pub(crate) fn is_in_contact(&self, node: NodeId) -> bool {
         let is_heard =
             || self.peers.get(&node).is_some_and(|peer| peer.detector.state() != MemberState::Down);
-        node == self.own.node || (self.is_serving() && self.is_linked(node) && is_heard())
+        node == self.own.node || (self.has_joined() && self.is_linked(node) && is_heard())
     }
 
     /// Records that a message from a member has arrived.

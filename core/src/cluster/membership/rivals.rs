@@ -155,9 +155,9 @@ impl Membership {
         REPORT_VALID_MS.max(REPORT_VALID_PERIODS * self.timeout.period_ms)
     }
 
-    /// Returns whether this process serves, or did until a majority reported a rival.
+    /// Returns whether this process has joined, or had until a majority reported a rival.
     fn has_served(&self) -> bool {
-        self.is_serving() || self.join_state.rivals.had_served
+        self.has_joined() || self.join_state.rivals.had_served
     }
 
     pub(super) fn hears_of_rival(&self) -> bool {
@@ -227,7 +227,7 @@ impl Membership {
         let (local_ms, was_heard, needed) =
             (self.time.local_ms(), self.hears_of_rival(), self.reports_needed());
         self.join_state.disk_reports.clear_known(from);
-        let (is_serving, is_known) = (self.is_serving(), self.is_known_to_majority());
+        let (has_joined, is_known) = (self.has_joined(), self.is_known_to_majority());
         let report_valid_ms = self.report_valid_ms();
         let rivals = &mut self.join_state.rivals;
         if !was_heard {
@@ -242,13 +242,13 @@ impl Membership {
         });
         rivals.reports.insert(from, RivalReport { rival: rival.clone(), at_ms: local_ms, beat_ms });
         let (words, alive_reports) = rivals.count(local_ms, report_valid_ms);
-        rivals.had_served |= is_serving && words >= needed;
+        rivals.had_served |= has_joined && words >= needed;
         let (timeout_ms, ends_at) = match rivals.had_served {
             true => (TIMEOUT_ONCE_SERVED_MS, needed),
             false => (TIMEOUT_MS, 1),
         };
         let is_over = local_ms - rivals.first_ms >= timeout_ms && alive_reports >= ends_at;
-        if is_known || (is_serving && words < needed) {
+        if is_known || (has_joined && words < needed) {
             return;
         }
         self.join_state.stop_serving();
@@ -262,7 +262,7 @@ impl Membership {
     pub(super) fn waits_for_rival(&mut self) -> bool {
         let is_heard = self.hears_of_rival();
         if is_heard {
-            self.join_state.rivals.had_served |= self.is_serving();
+            self.join_state.rivals.had_served |= self.has_joined();
             self.join_state.stop_serving();
         }
         is_heard

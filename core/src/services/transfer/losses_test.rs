@@ -9,6 +9,7 @@ use crate::model::request::{Basis, Level};
 use crate::protocol::admin::{
     AdminProblem, AdminReply, AdminRequest, ChangeControl, ChangeEffect, Preview, When,
 };
+use crate::protocol::message::{ConsensusMessage, Message};
 use crate::scenario::{Cluster, values};
 
 /// The members in us. Those in eu, 0 to 2, are three of the five voters.
@@ -247,6 +248,54 @@ fn a_lost_joiner_is_removed_by_an_abort() {
     follow_advice(&mut cluster);
     assert_eq!(layout(&cluster).members.len(), 3);
     assert_eq!(values(&cluster.get(0, Level::All)), [(KEYS - 1).to_string()]);
+}
+
+/// Returns three members, of which n2 was declared lost and runs on a new disk. It receives no votes, so it cannot
+/// have that disk listed.
+fn with_unlisted_disk() -> Cluster {
+    let mut cluster = filled(3);
+    kill(&mut cluster, &[2]);
+    commit(&mut cluster, vec![Edit::Lose(name(2))]);
+    cluster.holds =
+        |to, message| to == 2 && matches!(message, Message::Consensus(ConsensusMessage::Vote { .. }));
+    cluster.disks[2].clear();
+    cluster.boot(2);
+    cluster.run_for(5_000);
+    assert!(layout(&cluster).is_absent(cluster.id(2)));
+    cluster
+}
+
+#[test]
+fn a_lost_member_serves_once_it_is_listed() {
+    let mut cluster = with_unlisted_disk();
+    assert!(!cluster.nodes[2].accepts_requests());
+    cluster.release();
+    cluster.run_for(30_000);
+    assert_eq!(stored(&cluster, 2), KEYS);
+    reads_all(&mut cluster, 2, Level::All);
+}
+
+#[test]
+fn an_unlisted_leaver_takes_no_keys() {
+    let mut cluster = with_unlisted_disk();
+    cluster.wrote(0, Level::Quorum, "before", Basis::Blind);
+    commit(&mut cluster, vec![Edit::Leave(name(2))]);
+    cluster.wrote(0, Level::Quorum, "meanwhile", Basis::Blind);
+    assert_eq!(stored(&cluster, 2), 0);
+    until(&mut cluster, None);
+    cluster.run_for(2_000);
+    assert_eq!(cluster.left, [2]);
+    assert_eq!(stored(&cluster, 2), 0);
+}
+
+#[test]
+fn an_unlisted_member_can_recover_the_log() {
+    let mut cluster = with_unlisted_disk();
+    kill(&mut cluster, &[1]);
+    cluster.held.clear();
+    cluster.release();
+    let reply = cluster.admin_request(2, AdminRequest::Recover { lost: vec![name(1)] });
+    assert!(cluster.nodes[2].accepts_requests(), "{reply:?}");
 }
 
 #[test]

@@ -345,7 +345,7 @@ impl MetadataService {
     /// Returns whether any of these nodes is worth waiting for. Unreachable and forked nodes are not; the
     /// reply lists them.
     fn any_reachable(&self, membership: &Membership, nodes: &[NodeId]) -> bool {
-        nodes.iter().any(|node| membership.is_reachable(*node) && !self.forked.contains_key(node))
+        nodes.iter().any(|node| membership.is_in_contact(*node) && !self.forked.contains_key(node))
     }
 
     pub(in crate::cluster::metadata) fn keyspace_view(

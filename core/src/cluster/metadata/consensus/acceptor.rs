@@ -52,7 +52,7 @@ impl MetadataService {
         if question.base != self.metadata().head {
             return self.on_peer_head(ctx, from, question.base);
         }
-        let is_verified = membership.is_verified(ctx.config) || (terms.recovers && membership.is_serving());
+        let is_verified = membership.is_verified(ctx.config) || (terms.recovers && membership.has_joined());
         let agrees = match &question.decree {
             Some(decree) => self.can_follow(ctx.config, &decree.entries),
             None => {

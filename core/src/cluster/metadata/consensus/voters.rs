@@ -201,7 +201,7 @@ impl MetadataService {
                 && (!layout.is_absent(*node) || !membership.is_down(*node))
         };
         let survivors: BTreeSet<NodeId> = layout.nodes().filter(takes_part).collect();
-        let silent = self.names(survivors.iter().copied().filter(|node| !membership.is_reachable(*node)));
+        let silent = self.names(survivors.iter().copied().filter(|node| !membership.is_in_contact(*node)));
         if !silent.is_empty() {
             let reason = format!(
                 "every node that is not lost must take part; start {silent} first, or declare it lost"

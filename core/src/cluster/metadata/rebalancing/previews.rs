@@ -111,7 +111,7 @@ impl MetadataService {
             risks,
             running_change: if queued.is_none() { effect_on_change(self.layout(), &layout) } else { None },
             dropped: if queued.is_none() { dropped_changes(self.layout(), &layout) } else { Vec::new() },
-            away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
+            away: layout.involved().into_iter().filter(|node| !membership.is_in_contact(*node)).collect(),
             edits,
             keyspaces,
             forecast,
