@@ -118,9 +118,10 @@ impl Membership {
             .is_some_and(|lost| self.entry(node).is_some_and(|entry| entry.boot_info.disk == *lost))
     }
 
-    /// Returns whether a member has a different disk than the lost one.
-    pub(crate) fn has_replaced(&self, node: NodeId, lost: DiskId) -> bool {
-        self.entry(node).is_some_and(|entry| entry.boot_info.disk != lost)
+    /// Returns whether a member last announced another disk than `disk`. The announcement may be older than the
+    /// metadata.
+    pub(crate) fn has_replaced(&self, node: NodeId, disk: DiskId) -> bool {
+        self.entry(node).is_some_and(|entry| entry.boot_info.disk != disk)
     }
 
     /// Returns whether the failure detector considers a member down. This node never is.

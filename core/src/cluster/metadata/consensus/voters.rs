@@ -57,15 +57,6 @@ impl MetadataService {
         linked.filter(|node| self.may_be_listed(config, membership, **node)).copied().collect()
     }
 
-    /// Returns whether a member last announced another disk than the listed one. The announcement may be older
-    /// than the metadata, so this is no reason to refuse a change.
-    fn announces_other_disk(&self, membership: &Membership, node: NodeId) -> bool {
-        match (self.layout().disks.get(&node), membership.boot_info_of(node)) {
-            (Some(listed), Some(boot_info)) => *listed != boot_info.disk,
-            _ => false,
-        }
-    }
-
     /// Returns the error for a keyspace that is not in the metadata. A node with an empty disk can only be
     /// sure that the keyspace does not exist once a majority of the voters has announced the same metadata (R17).
     pub(crate) fn unknown_keyspace_problem(
@@ -181,8 +172,11 @@ impl MetadataService {
             layout.lose(node, disk.unwrap_or(DiskId(0)));
         }
         // A disk that no member remembers is missing from its node's former disks.
+        let has_other_disk = |node: NodeId| {
+            self.layout().disks.get(&node).is_some_and(|listed| membership.has_replaced(node, *listed))
+        };
         let mut linked = self.linked_voters(config, membership);
-        linked.retain(|node| *node == config.node || !self.announces_other_disk(membership, *node));
+        linked.retain(|node| *node == config.node || !has_other_disk(*node));
         let reachable = linked.len();
         if reachable >= self.layout().votes_needed()
             && !self.proposals.is_stuck(membership)
