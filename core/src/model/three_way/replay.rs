@@ -6,7 +6,7 @@
 //!
 //! `steps` searches for them. See `docs/decisions/merging-at-write.md`.
 
-use super::steps::{self, Before, Step};
+use super::steps::{self, Before, Plan, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
@@ -34,22 +34,27 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     }
     let mut pasts = Vec::from_iter(versions.into_iter().map(|(past, _)| past));
     pasts.extend(state.hidden().map(|(dot, version)| Past::of(*dot, version)));
-    let mut found = steps::find(state, &pasts, &DotSet::new(), mutant);
-    if found.is_none()
+    let mut plans = steps::find(state, &pasts, &DotSet::new(), mutant);
+    if plans.is_empty()
         && state.iter().any(|(_, version)| version.lists_requests())
         && !awaits_merge(state, &pasts)
         && !mutant!(mutant, SuccessorNeedsBase)
     {
-        found = find_beside_deletes(state, &mut pasts, mutant);
+        plans = find_beside_deletes(state, &mut pasts, mutant);
     }
-    let (start, steps) = found?;
+    let last = plans.pop()?;
+    // Each plan has its own budget of restored bytes.
+    let better = plans.into_iter().find_map(|plan| restore_plan(&mut pasts.clone(), plan));
+    better.or_else(|| restore_plan(&mut pasts, last))
+}
 
-    let mut siblings = vec![restore(&mut pasts, start)?];
+fn restore_plan(pasts: &mut [Past], plan: Plan) -> Option<Base> {
+    let mut siblings = vec![restore(pasts, plan.start)?];
     let mut bases = Vec::new();
-    let is_guess = steps.iter().any(|step| step.is_guess);
-    for Step { before, after, .. } in steps {
-        let base = restore_base(&mut pasts, before)?;
-        let mut after = restore(&mut pasts, after)?;
+    let is_guess = plan.is_guess();
+    for Step { before, after, .. } in plan.steps {
+        let base = restore_base(pasts, before)?;
+        let mut after = restore(pasts, after)?;
         after.stamp = after.stamp.max(siblings.last()?.stamp.next());
         bases.push(base);
         siblings.push(after);
@@ -58,14 +63,10 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
 }
 
 /// Searches for steps that do without the values which a delete has removed, because a delete keeps no base.
-fn find_beside_deletes(
-    state: &Siblings,
-    pasts: &mut [Past],
-    mutant: Option<Mutant>,
-) -> Option<(Place, Vec<Step>)> {
+fn find_beside_deletes(state: &Siblings, pasts: &mut [Past], mutant: Option<Mutant>) -> Vec<Plan> {
     inherit_deletes(pasts);
     if pasts.iter().take(state.values().count()).any(|past| may_undo_delete(past, pasts)) {
-        return None;
+        return Vec::new();
     }
     // The document that follows a delete can be joined as a concurrent creation. The delete that has seen the most stays
     // in force if possible, so that a stale put does not bring its base back.
@@ -74,9 +75,10 @@ fn find_beside_deletes(
     let mut created = pasts.to_vec();
     for in_force in [deepest.as_ref(), None] {
         created.iter_mut().filter(|past| past.deleted() != in_force).for_each(Past::begin_at_creation);
-        if let Some(found) = steps::find(state, &created, &DotSet::new(), mutant) {
+        let plans = steps::find(state, &created, &DotSet::new(), mutant);
+        if !plans.is_empty() {
             pasts.swap_with_slice(&mut created);
-            return Some(found);
+            return plans;
         }
     }
     // An edit that is concurrent with a delete can still add its own change.

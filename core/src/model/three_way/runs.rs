@@ -1,11 +1,12 @@
 //! Looks for evidence that a step of a replay spans no join with a write that is concurrent with its start.
 //!
-//! The absence of such a write among the kept values proves nothing, because its value may have been dropped. So each
-//! write must belong to a *run*: consecutive writes of one coordinator, of which the first has a known parent.
+//! The absence of such a write among the kept values proves nothing, because its value may have been dropped, or may
+//! never have arrived. So each write must belong to a *run*: consecutive writes of one coordinator, of which the first
+//! has a known parent and the last is a kept version.
 
 use super::steps::is_own_edit;
-use crate::base::id::Dot;
-use crate::model::version::{Ancestor, DotSet, EDITS_MAX, Edits};
+use crate::base::id::{ActorId, Dot};
+use crate::model::version::{Ancestor, DotSet, EDITS_MAX, Edits, Lineage};
 
 /// What a version keeps of its history.
 pub(super) struct History<'a> {
@@ -29,6 +30,13 @@ impl History<'_> {
             if !before.lineage.within(lineage) {
                 return false;
             }
+            if value.dot.is_none() {
+                // A value that no version has stored may be a join, so all its inputs must be accounted for.
+                if !lineage.dots.within(&proven) && !self.is_stored(lineage) {
+                    return false;
+                }
+                continue;
+            }
             let (common, added) = (lineage.dots.intersection(&proven), lineage.dots.minus(&proven));
             let mut starts = self.values.iter().copied().chain([before]);
             if is_own_edit(value, &added)
@@ -40,12 +48,28 @@ impl History<'_> {
         after.lineage.dots.within(&proven)
     }
 
+    fn is_stored(&self, lineage: &Lineage) -> bool {
+        self.values.iter().any(|value| value.dot.is_some() && value.lineage == *lineage)
+    }
+
     /// Returns whether one coordinator made all these writes, and had `start` before the first.
+    ///
+    /// One of them could still be a blind or unmerged put. The write that joined it has then pinned it, so its absence
+    /// counts only while that pin would last.
     fn is_run(&self, start: &Ancestor, writes: &DotSet) -> bool {
         let [span] = writes.spans() else { return false };
         let is_own = start.dot.is_some_and(|dot| dot.actor == span.actor && dot.counter <= span.after);
-        // A write pins only values that it descends from.
-        is_own || start.pin.is_some_and(|pin| writes.contains(pin.by) && self.is_first(pin.by, writes))
+        if is_own && !self.is_built_on(span.actor, writes) {
+            return true;
+        }
+        // A write pins only values that it descends from, and the pins of later writes end no sooner.
+        start.pin.is_some_and(|pin| writes.contains(pin.by) && self.is_first(pin.by, writes))
+    }
+
+    /// Returns whether another coordinator has built on one of these writes of `actor`, which can end their pins.
+    fn is_built_on(&self, actor: ActorId, writes: &DotSet) -> bool {
+        let mut others = self.values.iter().filter(|value| value.dot.is_some_and(|dot| dot.actor != actor));
+        others.any(|value| !value.lineage.dots.intersection(writes).is_empty())
     }
 
     /// Returns whether the list of edits shows that none of these writes precedes `write`.
@@ -61,8 +85,8 @@ impl History<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::{ActorId, Millis};
-    use crate::model::version::{AppliedEdit, EditId, Lineage, Pin, Stamp, StoredEdit};
+    use crate::base::id::Millis;
+    use crate::model::version::{AppliedEdit, EditId, Pin, Stamp, StoredEdit};
 
     fn dot((actor, counter): (u64, u64)) -> Dot {
         Dot { actor: ActorId(actor), counter }
@@ -110,6 +134,24 @@ mod tests {
         assert!(!is_proven(&[&before, &version(&[(1, 1), (2, 2)]), &after]));
         assert!(!is_proven(&[&before, &version(&[(2, 1)]), &after]));
         assert!(is_proven(&[&before, &version(&[(1, 1), (2, 1)]), &after]));
+    }
+
+    #[test]
+    fn unreceived_input_proves_nothing() {
+        let [before, input, after] = [1, 2, 3].map(|counter| version(&[(2, counter)]));
+        let read = Ancestor { dot: None, edit: None, ..input.clone() };
+        assert!(!is_proven(&[&before, &read]));
+        assert!(!is_proven(&[&before, &read, &after]));
+        assert!(is_proven(&[&before, &read, &input, &after]));
+    }
+
+    #[test]
+    fn ended_pin_may_hide_a_blind_put() {
+        let [before, middle, last] = [1, 2, 3].map(|counter| version(&[(2, counter)]));
+        let other = version(&[(2, 3), (3, 1)]);
+        assert!(is_proven(&[&before, &last]));
+        assert!(!is_proven(&[&before, &last, &other]));
+        assert!(is_proven(&[&before, &middle, &last, &other]));
     }
 
     #[test]

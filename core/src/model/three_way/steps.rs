@@ -18,11 +18,25 @@ use std::collections::BTreeMap;
 
 /// How many versions are tried as the trunk. Another one helps if only its own steps are no longer kept.
 const TRUNKS_MAX: usize = 3;
+/// How many versions are tried as the trunk before a guess is accepted.
+const EXACT_TRUNKS_MAX: usize = 16;
 /// How often the versions are gone through. A step may depend on one that comes later in the order, and each edit with
 /// several copies takes up to two passes.
 const PASSES_MAX: usize = 256;
 /// The maximum number of plugin calls that compute the value before one step.
 const MERGES_MAX: usize = 16;
+
+/// The value to start from, and the steps that add all other writes.
+pub(super) struct Plan {
+    pub(super) start: Place,
+    pub(super) steps: Vec<Step>,
+}
+
+impl Plan {
+    pub(super) fn is_guess(&self) -> bool {
+        self.steps.iter().any(|step| step.is_guess)
+    }
+}
 
 /// The values before and after one or more writes.
 pub(super) struct Step {
@@ -44,7 +58,9 @@ pub(super) enum Before {
 /// Which steps a search accepts.
 #[derive(Clone, Copy, PartialEq)]
 enum Accepts {
-    /// Those that consist of edits with a known base.
+    /// Those that are shown to consist of runs of edits with a known base.
+    Runs,
+    /// Also those in which a missing value may hide a join.
     Edits,
     /// Also those with a client's own merge of siblings.
     Resolutions,
@@ -52,15 +68,10 @@ enum Accepts {
     Joins,
 }
 
-/// Returns the value to start from, and the steps that add all other writes. `pasts` are those of the state's values,
-/// in the order in which they are joined, followed by those of its hidden versions. The `deleted` writes are not
-/// replayed.
-pub(super) fn find(
-    state: &Siblings,
-    pasts: &[Past],
-    deleted: &DotSet,
-    mutant: Option<Mutant>,
-) -> Option<(Place, Vec<Step>)> {
+/// Returns the ways to join the versions, best first. A guess can follow an exact plan, whose values may be too large to
+/// restore. `pasts` are those of the state's values, in the order in which they are joined, followed by those of its
+/// hidden versions. The `deleted` writes are not replayed.
+pub(super) fn find(state: &Siblings, pasts: &[Past], deleted: &DotSet, mutant: Option<Mutant>) -> Vec<Plan> {
     let mut kept = Kept::of(state, pasts);
     kept.deleted.join(deleted);
     let resends = Resends::of(pasts, mutant);
@@ -92,19 +103,29 @@ pub(super) fn find(
                 .any(|dot| versions[*version].dots.contains(*dot) && !versions[0].dots.contains(*dot))
         }));
     }
+    let needs_proof = winners_can_differ(state);
+    let mut plans = Vec::new();
     for rules in preferred.into_iter().chain([basic]) {
-        for &trunk in &trunks {
-            let mut replay = Replay::onto(&kept, rules, trunk);
-            if replay.join_all() {
-                let needs_proof = winners_can_differ(state);
-                for step in &mut replay.steps {
-                    step.is_guess = needs_proof && (step.is_guess || !kept.proves(step, rules));
-                }
-                return Some((replay.start, replay.steps));
+        let mut found = trunks.iter().find_map(|trunk| Replay::onto(&kept, rules, *trunk).into_plan());
+        if let Some(plan) = &mut found {
+            for step in &mut plan.steps {
+                step.is_guess = needs_proof && (step.is_guess || !kept.proves(step, rules));
             }
         }
+        // Shorter steps or another trunk may avoid the guess.
+        let lacks_exact_plan = plans.is_empty() && found.as_ref().is_none_or(Plan::is_guess);
+        if needs_proof && rules.accepts == Accepts::Edits && lacks_exact_plan {
+            let exact = Rules { accepts: Accepts::Runs, ..rules };
+            let mut candidates =
+                (0..versions.len()).filter(|trunk| *trunk < EXACT_TRUNKS_MAX || trunks.contains(trunk));
+            plans.extend(candidates.find_map(|trunk| Replay::onto(&kept, exact, trunk).into_plan()));
+        }
+        if let Some(plan) = found {
+            plans.push(plan);
+            break;
+        }
     }
-    None
+    plans
 }
 
 /// The values that the live versions keep, including their own.
@@ -157,15 +178,21 @@ impl<'a> Kept<'a> {
             Before::Merged(..) => return false,
         };
         let (before, after, version) = (self.at(start), self.at(step.after), step.after.0);
-        let places = chain(self.pasts, version, self.chains.len());
+        let places = match self.chains.get(version) {
+            Some(places) => places.clone(),
+            None => chain(self.pasts, version, self.chains.len()),
+        };
         let values = places.iter().map(|place| self.at(*place)).collect();
         let history = History { values, edits: &self.pasts[version].edits };
         if !before.has_value || history.has_only_runs(before, after) {
             return true;
         }
+        if rules.accepts == Accepts::Runs {
+            return false;
+        }
 
         // A join whose trunk was `before` has added only edits to it. It was the trunk if it comes first, and the other
-        // input can be replayed onto it.
+        // input can be replayed onto it without a guess.
         let Some(&input) = places.iter().rfind(|place| {
             let lineage = &self.at(**place).lineage;
             lineage.within(&after.lineage)
@@ -181,7 +208,7 @@ impl<'a> Kept<'a> {
         if !comes_first || version >= self.chains.len() || !history.has_only_runs(self.at(join), after) {
             return false;
         }
-        let rules = Rules { accepts: Accepts::Edits, ..rules };
+        let rules = Rules { accepts: Accepts::Runs, ..rules };
         let mut replay =
             Replay { kept: self, rules, start, steps: Vec::new(), lineage: before.lineage.clone() };
         for place in [input].into_iter().chain(places) {
@@ -306,21 +333,21 @@ impl<'a> Replay<'a> {
         Replay { kept, rules, start, steps: Vec::new(), lineage }
     }
 
-    /// Adds the steps of all versions. Returns false if one of them is no longer kept.
-    fn join_all(&mut self) -> bool {
+    /// Adds the steps of all versions. Returns `None` if one of them is no longer kept.
+    fn into_plan(mut self) -> Option<Plan> {
         let mut unjoined = Vec::from_iter(0..self.kept.chains.len());
         for _ in 0..PASSES_MAX {
             let before = self.lineage.clone();
             unjoined.retain(|version| !self.join(*version));
             if unjoined.is_empty() {
-                return true;
+                return Some(Plan { start: self.start, steps: self.steps });
             }
             if self.lineage == before {
-                let Some(postponed) = self.best_postponed(&unjoined) else { return false };
+                let postponed = self.best_postponed(&unjoined)?;
                 self.take(postponed);
             }
         }
-        false
+        None
     }
 
     /// Applies as many of a version's writes as possible. Returns whether the result then has them all.
@@ -388,7 +415,10 @@ impl<'a> Replay<'a> {
         let lacks_base = !is_duplicate && self.kept.without_base.iter().any(|dot| added.contains(*dot));
         // Only a version that was stored is certain to be what its client saw.
         let starts_at_version = before.is_some_and(|before| self.kept.at(before).dot.is_some());
-        if lacks_base && accepts == Accepts::Edits && !(is_one_edit && starts_at_version) {
+        if lacks_base
+            && matches!(accepts, Accepts::Runs | Accepts::Edits)
+            && !(is_one_edit && starts_at_version)
+        {
             return None;
         }
         let needs_base = lacks_base && !starts_at_version && common != Lineage::default();
@@ -409,6 +439,12 @@ impl<'a> Replay<'a> {
             let before = before.map_or(Before::Nothing, Before::Kept);
             Step { before, after, is_guess: is_inexact || starts_at_other_join }
         };
+        if accepts == Accepts::Runs
+            && !is_duplicate
+            && (step.is_guess || !self.kept.proves(&step, self.rules))
+        {
+            return None;
+        }
         let is_postponed = !is_duplicate
             && self.rules.postponed.iter().chain(self.rules.joined).any(|dot| added.contains(*dot));
         Some(Ready { step, is_one_edit, is_duplicate, is_postponed })

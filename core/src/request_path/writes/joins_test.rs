@@ -7,8 +7,8 @@ use crate::model::request::{Basis, Level, Operation, Outcome, Resolution, Want};
 use crate::scenario::values;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-/// Lets `y` and `z` join the titles `a` and `b` in different orders, while `x` replaces `a`.
-fn choose_different_titles(scene: &mut Scene, [x, y, z]: [usize; 3]) {
+/// Lets `y` and `z` join the titles `a` and `b` in different orders.
+fn join_differently(scene: &mut Scene, [x, y, z]: [usize; 3]) {
     scene.split_at("title=none");
     scene.update(x, "title=a");
     scene.update(y, "title=b");
@@ -16,7 +16,52 @@ fn choose_different_titles(scene: &mut Scene, [x, y, z]: [usize; 3]) {
         scene.deliver(from, to);
         scene.update(to, change);
     }
+}
+
+/// The same, while `x` replaces `a`.
+fn choose_different_titles(scene: &mut Scene, order @ [x, ..]: [usize; 3]) {
+    join_differently(scene, order);
     scene.update(x, "title=new");
+}
+
+fn is_guess(scene: &mut Scene, node: usize, level: Level) -> bool {
+    let resolution = scene.cluster.get(node, level).resolution;
+    let Resolution::Resolved { report: Some(report), .. } = &resolution else { panic!("{resolution:?}") };
+    report.is_unknown
+}
+
+#[test]
+fn unreceived_input_brings_nothing_back() {
+    for order @ [_, y, z] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write(), None);
+        join_differently(scene, order);
+        scene.deliver(z, y);
+        let mut editor = scene.read(y);
+        scene.update(z, "title=new");
+        // The editor has read a join with a version that `z` lacks.
+        scene.save(z, &mut editor, "ada=1");
+        let expected = "ada=1 title=new y=1 z=2";
+        assert_eq!(scene.read(z).document, expected, "{order:?}");
+        assert!(!is_guess(scene, z, Level::One), "{order:?}");
+        assert_eq!(scene.heal(), expected, "{order:?}");
+    }
+}
+
+#[test]
+fn two_writers_need_no_guess() {
+    // In some orders, a third coordinator has created the document.
+    for order @ [x, y, _] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write(), None);
+        scene.split_at("id=1");
+        for round in 1..=3 {
+            scene.update(x, &format!("x={round}"));
+            scene.update(y, &format!("y={round}"));
+            scene.deliver(x, y);
+            scene.deliver(y, x);
+            assert!(!is_guess(scene, x, Level::One), "{order:?}, round {round}");
+        }
+        assert_eq!(scene.heal(), "id=1 x=3 y=3");
+    }
 }
 
 #[test]
@@ -74,9 +119,7 @@ fn only_a_guess_is_reported() {
             resolve_by_hand(scene, node, &format!("r{node}=1"));
         }
         scene.heal();
-        let resolution = scene.cluster.get(0, Level::All).resolution;
-        let Resolution::Resolved { report: Some(report), .. } = resolution else { panic!("{resolution:?}") };
-        assert_eq!(report.is_unknown, resolutions == 2);
+        assert_eq!(is_guess(scene, 0, Level::All), resolutions == 2);
     }
 }
 
@@ -90,9 +133,7 @@ fn long_partition_needs_no_guess() {
         scene.count(node, &format!("n{node}"), 20);
     }
     assert_eq!(scene.heal(), "id=1 n0=20 n1=20 n2=20");
-    let resolution = scene.cluster.get(0, Level::All).resolution;
-    let Resolution::Resolved { report: Some(report), .. } = &resolution else { panic!("{resolution:?}") };
-    assert!(!report.is_unknown);
+    assert!(!is_guess(scene, 0, Level::All));
 }
 
 /// Lets three editors add, change and remove fields of their own at random nodes, which exchange states only now and
