@@ -178,6 +178,11 @@ impl ReadQuorum {
         self.answers.iter().find(|(answered, _)| *answered == node).map(|(_, digest)| *digest)
     }
 
+    /// Returns whether a replica has replied that the key's range is being rebuilt.
+    pub(crate) fn is_rebuilding(&self, node: NodeId) -> bool {
+        self.tracker.acks.iter().any(|ack| ack.node == node && ack.role == Role::Rebuilding)
+    }
+
     /// Returns the primaries whose state differs from the joined one. Fallback replicas are not repaired,
     /// because their hints are replayed anyway.
     pub(crate) fn lagging(&self, joined: Digest) -> impl Iterator<Item = NodeId> {

@@ -2,7 +2,7 @@
 //!
 //! The read continues without waiting for their acknowledgements, unless it is for the change feed (see `durable`).
 
-use super::{Action, Reads};
+use super::{Action, Read, Reads};
 use crate::base::id::{NodeId, OpId};
 use crate::base::limits::RECORD_BYTES_MAX;
 use crate::model::version::{KeyState, codec};
@@ -24,7 +24,11 @@ impl Reads {
         if matches!((&read.goal, &read.merged), (Goal::PreRead { .. }, KeyState::Lattice(_))) {
             lagging.retain(|node| *node == ctx.config.node);
         }
-        let Some(&first) = lagging.first() else { return self.conclude(ctx, cluster_view, op) };
+        if lagging.is_empty() {
+            return self.conclude(ctx, cluster_view, op);
+        }
+        // Even if none is left, a read of the change feed must check that a majority has its result.
+        lagging.retain(|node| !read.leaves_to_rebuild(ctx.config.node, *node));
         let record = codec::record(&read.merged);
         let size_bytes = record.head.len() + record.body.len();
         if size_bytes > RECORD_BYTES_MAX {
@@ -36,7 +40,7 @@ impl Reads {
         if self.await_repairs(ctx, cluster_view, op, &record) {
             return;
         }
-        if first != ctx.config.node {
+        if lagging.first() != Some(&ctx.config.node) {
             return self.repair_others(ctx, cluster_view, op, &record, &lagging);
         }
         note_repair(ctx, lagging.remove(0));
@@ -66,6 +70,21 @@ impl Reads {
             ctx.send(to, Message::Replicate { plan: ctx.plan, op: None, keyspace, key, record });
         }
         self.conclude(ctx, cluster_view, op);
+    }
+}
+
+impl Read {
+    /// Returns whether a replica should get the key from its rebuild, which logs nothing. It would log a repair, and
+    /// the change feed would deliver an unchanged key again.
+    fn leaves_to_rebuild(&self, own: NodeId, replica: NodeId) -> bool {
+        // A write is applied to the local copy, which must include what its read has found.
+        if replica == own && matches!(self.goal, Goal::PreRead { .. } | Goal::WriteBack { .. }) {
+            return false;
+        }
+        // An outdated copy is still repaired, because a sloppy read could return it.
+        self.target.entry.settings.is_logged()
+            && self.quorum.is_rebuilding(replica)
+            && self.quorum.digest_of(replica) == Some(KeyState::empty(self.merged.kind()).digest())
     }
 }
 

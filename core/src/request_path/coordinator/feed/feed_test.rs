@@ -402,6 +402,32 @@ fn replacing_every_node_neither_repeats_nor_loses_changes() {
 }
 
 #[test]
+fn a_get_during_a_rebuild_repeats_no_change() {
+    for coordinator in [0, 1] {
+        let mut cluster = with_feed(3, Settings::new(Policy::Siblings));
+        write(&mut cluster, 0, 0..1);
+        let mut consumer = Consumer::after_listing(&mut cluster);
+        // The rebuild has to wait, and the get has to use the empty replica.
+        cluster.holds = |to, message| match message {
+            Message::Tree(..) | Message::Pages(..) => true,
+            Message::Read { .. } => to == 2,
+            _ => false,
+        };
+        cluster.crash(1, true);
+        cluster.disks[1].clear();
+        cluster.boot(1);
+        let Outcome::Got(got) = cluster.get_sloppy(coordinator, Level::Quorum) else { panic!("no value") };
+        assert_eq!(values(&got), ["v"]);
+        assert!(cluster.nodes[1].is_rebuilding());
+        cluster.release();
+        wait(&mut cluster, |cluster| !cluster.nodes[1].is_rebuilding());
+        cluster.run_for(2_000);
+        assert_eq!(values(&cluster.get(1, Level::One)), ["v"]);
+        assert_eq!(consumer.follow(&mut cluster, 0), (vec![], 0), "{coordinator}");
+    }
+}
+
+#[test]
 fn a_down_node_delays_no_change() {
     let mut cluster = lww(3);
     let mut consumer = Consumer::after_listing(&mut cluster);
