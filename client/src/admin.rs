@@ -598,7 +598,12 @@ impl Admin {
         self.client
             .call_with_retries(None, times, repeat, |link, _| {
                 let reply = call(Arc::clone(&link), request.clone());
-                async move { reply.await.map(Response::into_inner).map_err(|status| link.error(&status)) }
+                async move {
+                    if repeat == RetryMode::IfNoEffect {
+                        Box::pin(link.check_connection()).await?;
+                    }
+                    reply.await.map(Response::into_inner).map_err(|status| link.error(&status))
+                }
             })
             .await
     }

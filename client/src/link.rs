@@ -12,7 +12,6 @@ use crate::{
     pipeline::Pipeline,
     settings::Settings,
     tls::Tls,
-    tls_failure,
     token::{Channel, ClientHeaders, Token},
 };
 use bytes::{Bytes, BytesMut};
@@ -330,6 +329,22 @@ impl Link {
         time.ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
     }
 
+    /// Tries a new link with a harmless call, before a change that cannot be repeated.
+    ///
+    /// A node's refusal of the TLS handshake may arrive after the first request was sent, and the HTTP/2 library
+    /// drops its type. It then looks like any lost connection, which would make the change uncertain.
+    pub(crate) async fn check_connection(&self) -> Result<(), Error> {
+        if self.has_answered() {
+            return Ok(());
+        }
+        let reply = self.kv().now(v1::NowRequest {}).await;
+        match reply {
+            // Only a local error has a source. Any other is a response, so the connection works.
+            Err(status) if std::error::Error::source(&status).is_some() => Err(self.not_sent(&status)),
+            _ => Ok(()),
+        }
+    }
+
     /// Like [`Link::error`], for the `Now` call that precedes a write. Every node can serve that call, so a
     /// server error counts as unavailability, and the write itself was not sent.
     fn not_sent(&self, status: &Status) -> Error {
@@ -426,14 +441,7 @@ impl Link {
     }
 
     pub(crate) fn error(&self, status: &Status) -> Error {
-        match Error::from_status(&self.address, status) {
-            Error::Unavailable { node, reason, .. }
-                if !self.has_answered() && tls_failure::is_handshake_refusal(&reason) =>
-            {
-                Error::Unavailable { node, reason, sent: false }
-            }
-            error => error,
-        }
+        Error::from_status(&self.address, status)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests for reassembling streamed replies and validating addresses.
+//! Tests for reassembling streamed replies, validating addresses and converting errors.
 
 use super::*;
 use v1::{get_frame::Chunk, sibling::Content};
@@ -61,4 +61,11 @@ fn invalid_addresses_are_rejected_before_dialing() {
     {
         assert!(check_address(wrong).is_err(), "{wrong}");
     }
+}
+
+#[tokio::test]
+async fn no_text_makes_a_request_unsent() {
+    let link = Link::new("node.invalid:1".into(), &Settings::default()).unwrap();
+    let error = link.error(&Status::unavailable(crate::tls_failure::NO_PLAINTEXT));
+    assert!(matches!(error, Error::Unavailable { sent: true, .. }), "{error:?}");
 }

@@ -44,12 +44,6 @@ fn refused(alert: &str) -> String {
     }
 }
 
-/// Returns whether the node closed the connection during the TLS handshake. A client may learn this only
-/// after it has sent a request.
-pub(crate) fn is_handshake_refusal(reason: &str) -> bool {
-    [NO_PLAINTEXT, NO_CERTIFICATE, REFUSED].iter().any(|cause| reason.starts_with(cause))
-}
-
 /// Returns advice for a connection that failed with `reason`, if TLS is the cause.
 pub(crate) fn advice(reason: &str) -> Option<&'static str> {
     let rows = [
