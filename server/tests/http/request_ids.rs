@@ -1,7 +1,7 @@
-//! Tests that a request id belongs to its user, and means the same over HTTP and gRPC.
+//! Tests that a request id belongs to its user, and means the same at every node and over HTTP and gRPC.
 
 use super::access::add_users;
-use super::client::{key, node};
+use super::client::{Http, key, node};
 use crate::cluster::{Cluster, put};
 use merganser_proto::v1::outcome_reply::Effect;
 use merganser_proto::v1::{OutcomeRequest, PutRequest, UpdatePrincipalRequest, outcome_request};
@@ -60,5 +60,24 @@ async fn grpc_ids_belong_to_their_user() {
             let retry = http.send("PUT", &key("a?blind"), &headers, value).await.is(200);
             assert_eq!(retry.json()["dot"]["counter"], dot.unwrap().counter);
         }
+    }
+}
+
+#[tokio::test]
+async fn repeat_at_another_node_keeps_a_newer_lww_value() {
+    let cluster = Cluster::start(2);
+    cluster.formed().await;
+    cluster.keyspace("k", "lww", 2).await;
+    let one = Http::of(&cluster, None).await;
+    let two = Http { address: cluster.members[1].client_address.clone(), ..one.clone() };
+    let (blind, path) = (key("a?blind&write=all"), key("a?write=all"));
+    // Only one of the nodes is the key's first primary.
+    for (id, first, other) in [("order-1", &one, &two), ("order-2", &two, &one)] {
+        let named = [("idempotency-key", id)];
+        let written = first.send("PUT", &blind, &named, "milk").await.is(200);
+        other.send("PUT", &path, &[("merganser-context", written.context())], "tea").await.is(200);
+        let repeated = other.send("PUT", &blind, &named, "milk").await.is(200);
+        assert_eq!(repeated.json()["dot"], written.json()["dot"]);
+        assert_eq!(first.get(&key("a?read=all")).await.is(200).body, "tea");
     }
 }
