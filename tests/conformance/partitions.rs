@@ -4,6 +4,7 @@ use crate::{
     balancer::Balancer,
     behaviors::Policy,
     cluster::{await_health, connect, executable},
+    data::values,
     driver::{CLIENTS, Driver, Key, with},
     eventually,
     stateless::StatelessDriver,
@@ -13,11 +14,13 @@ use futures::future::{join_all, try_join_all};
 use merganser_client::{Client, Error, proto::KeyspaceSettings};
 use merganser_examples::local::LocalCluster;
 use serde_json::json;
+use std::time::Instant;
 
 /// The nodes on the small side are the first two.
 const CUT: &str = "cut a b | c d e";
 /// A removal that changes nothing.
 const PROBE: &str = r#"{"remove":"eggs"}"#;
+const CART: &str = r#"{"milk":1}"#;
 
 struct Route<'a> {
     driver: Driver,
@@ -49,11 +52,22 @@ impl Route<'_> {
         anyhow::bail!("no key of {keyspace} has {on_small_side} primaries on the small side")
     }
 
+    /// Returns the keys of the retried writes: a counter, a document that is edited, and one that is created.
+    fn retried_keys(&self) -> Result<[Key; 3]> {
+        let (counter, document) = (self.key("counters")?, self.key(Policy::Resolver.keyspace())?);
+        // A sort key does not change the primaries.
+        let keys = [(&counter, "retried"), (&document, "edited"), (&document, "created")];
+        Ok(keys.map(|(key, sort_key)| key.with(json!({"sort_key": sort_key}))))
+    }
+
     /// A client's second connection reaches another node than its first, and that has another clock.
     async fn before(&mut self, cluster: &LocalCluster) -> Result<()> {
         let options =
             json!({"addresses": [self.balancer.address], "follow_topology": false, "pipelined": true});
         self.driver.ok(with(connect(cluster), options)).await?;
+        let [_, edited, _] = self.retried_keys()?;
+        let create = edited.with(json!({"write": "all"})).put("{}", "blind");
+        self.driver.ok(create).await?;
         if self.is_library() {
             let increments = self.key("counters")?.op("increments", json!({"count": 16, "concurrency": 8}));
             same!(self.driver.ok(increments).await?["errors"], json!({}));
@@ -99,6 +113,51 @@ impl Route<'_> {
                 self.driver.ok(edit.clone()).await?;
                 self.driver.ok(edit).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Writes on the small side, and repeats the writes on the large side as if their replies had been lost. It
+    /// then deletes the documents there.
+    async fn retry_across(&mut self) -> Result<()> {
+        let [counter, edited, created] = self.retried_keys()?;
+        same!(values(&mut self.driver, &edited).await?, json!(["{}"]));
+        let mut sent = Vec::new();
+        for write in [counter.apply("+1"), edited.put(CART, "saved"), created.put(CART, "blind")] {
+            let write = with(write, self.driver.ok(json!({"op": "new_request_id"})).await?);
+            sent.push((write.clone(), Instant::now()));
+            self.driver.ok(write).await?;
+        }
+        // Only this side has this increment, so the total shows which sides a read has reached.
+        self.driver.ok(counter.apply("+10")).await?;
+
+        self.move_to(2, false).await?;
+        for (mut write, sent_at) in sent {
+            if self.driver.client == "http" {
+                write["retry_of_ms_ago"] = u64::try_from(sent_at.elapsed().as_millis())?.into();
+            }
+            self.driver.ok(write).await?;
+        }
+        same!(self.driver.ok(counter.op("query", json!({"path": ""}))).await?["result"], "1");
+        for document in [edited, created] {
+            same!(values(&mut self.driver, &document).await?, json!([CART]));
+            self.driver.ok(document.delete("context")).await?;
+        }
+        Ok(())
+    }
+
+    /// The retried increment counts once, and the attempts on the small side bring no document back.
+    async fn check_retries(&mut self) -> Result<()> {
+        let [counter, edited, created] = self.retried_keys()?.map(|key| key.with(json!({"read": "all"})));
+        let query = counter.op("query", json!({"path": ""}));
+        eventually(async || {
+            same!(self.driver.ok(query.clone()).await?["result"], "11");
+            Ok(())
+        })
+        .await?;
+        for document in [edited, created] {
+            let found = eventually(async || values(&mut self.driver, &document).await).await?;
+            ensure!(found == json!([]), "{} is back: {found}", document.0);
         }
         Ok(())
     }
@@ -174,9 +233,12 @@ async fn run(cluster: &mut LocalCluster) -> Result<()> {
     try_join_all(routes.iter_mut().map(async |it| it.during().await.context(it.driver.client))).await?;
     let libraries = routes.iter().filter(|it| it.is_library());
     try_join_all(libraries.map(async |it| it.read_across(cluster).await.context(it.driver.client))).await?;
+    try_join_all(routes.iter_mut().map(async |it| it.retry_across().await.context(it.driver.client))).await?;
     cluster.console("heal").await?;
     await_health(cluster).await?;
     try_join_all(routes.iter_mut().map(async |it| it.after().await.context(it.driver.client))).await?;
+    try_join_all(routes.iter_mut().map(async |it| it.check_retries().await.context(it.driver.client)))
+        .await?;
     Ok(())
 }
 

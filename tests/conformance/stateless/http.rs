@@ -9,7 +9,8 @@ use reqwest::{Certificate, Client, Identity, Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 
 /// The fields of a command that are query parameters of the same name.
-const PARAMETERS: [&str; 19] = [
+const PARAMETERS: [&str; 20] = [
+    "retry_of_ms_ago",
     "observed",
     "require_read_quorum",
     "query",
