@@ -29,8 +29,7 @@ impl Siblings {
             // Both sides may have begun an era of their own.
             let mut others = lineages().chain(starts.iter().filter(|other| *other != start));
             if others.any(|other| other.intersection(start).is_some()) {
-                let versions = state.iter().map(|(dot, version)| (*dot, without_era(*dot, version, start)));
-                state = Cow::Owned(self.with_versions(versions.collect()));
+                undo_era(&mut state, start, &starts);
             }
         }
         state
@@ -50,6 +49,15 @@ impl Siblings {
         starts.dedup();
         starts
     }
+}
+
+/// Undoes the era that replaced `start`. The eras that began within it go first, because their versions return to it.
+fn undo_era(state: &mut Cow<'_, Siblings>, start: &Lineage, starts: &[Lineage]) {
+    for later in starts.iter().filter(|later| later.begins_after(start)) {
+        undo_era(state, later, starts);
+    }
+    let versions = state.iter().map(|(dot, version)| (*dot, without_era(*dot, version, start))).collect();
+    *state = Cow::Owned(state.with_versions(versions));
 }
 
 /// Returns a version as it would be if no era had replaced the lineage `start`.

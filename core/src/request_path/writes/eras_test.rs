@@ -165,6 +165,32 @@ fn abandoned_attempt_begins_an_era() {
     });
 }
 
+/// Removes a node's copy and returns it, as if it were a hint that is delivered much later.
+fn take_copy(scene: &mut Scene, node: usize) -> KeyState {
+    let state = scene.stored(node).unwrap();
+    scene.cluster.disks[node].retain(|key, _| storage_key::parse_object(key).is_none());
+    state
+}
+
+#[test]
+#[ignore = "long: restarts a node many times"]
+fn three_eras_are_joined() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    lengthen_lineage(scene);
+    scene.cluster.isolate(0);
+    first_edit(scene, "ada=1");
+    scene.update(2, "cy=1");
+    let delayed = take_copy(scene, 2);
+    lengthen_lineage(scene);
+    scene.cluster.isolate(0);
+    first_edit(scene, "ada= n=21");
+    scene.update(1, "ben=1");
+    scene.receive(1, &delayed);
+    assert_eq!(scene.heal(), "ben=1 cy=1 id=1 n=21");
+    scene.update(1, "cy=");
+    assert_eq!(scene.heal(), "ben=1 id=1 n=21");
+}
+
 #[test]
 fn concurrent_deletes_begin_no_era() {
     check(merge_at_write(), "a=1 cy=1 id=1 new=1 x=1 y=1", &[], |scene, [a, b, _]| {
