@@ -269,3 +269,41 @@ fn abandoned_creation_is_hidden_beside_an_era() {
     scene.update(0, "ben=");
     assert_eq!(scene.heal(), "id=2");
 }
+
+/// Adds and removes `x` before a network partition, and again on side `a`. Ada makes one of the additions and sees
+/// neither removal. She then saves on side `b`, where a client resolves the siblings and keeps `x`.
+fn resolve_waiting_siblings(scene: &mut Scene, [a, b, _]: [usize; 3], round_of_ada: usize) {
+    let mut ada = scene.split_at("id=1");
+    scene.update(a, "cy=1");
+    for round in 0..2 {
+        scene.deliver(a, b);
+        if round == round_of_ada {
+            scene.save(a, &mut ada, "x=1");
+        } else {
+            scene.update(a, "x=1");
+        }
+        scene.update(a, "x=");
+    }
+    scene.save(a, &mut ada, "ada=1");
+    scene.save(b, &mut ada, "ada=2");
+    let siblings = scene.read(b);
+    let resolution = scene.put("ada=2 cy=1 id=1 x=1", Basis::Context(siblings.context), None, None);
+    scene.send(b, &resolution);
+}
+
+#[test]
+fn resolution_is_not_joined_by_a_guess() {
+    // Both histories store the same values and lineages. In the first, the resolution overrides the removal of Ada's `x`.
+    // In the second, it has not seen that removal.
+    for (round_of_ada, joined) in [(0, "ada=2 cy=1 id=1 x=1"), (1, "ada=2 cy=1 id=1")] {
+        for order in ORDERS {
+            let scene = &mut Scene::new(&merge_at_write(), None);
+            resolve_waiting_siblings(scene, order, round_of_ada);
+            let shown = scene.heal();
+            let mut values = Vec::from_iter(shown.split(" | "));
+            values.sort_unstable();
+            let keeps_both = values == ["ada=1 cy=1 id=1", "ada=2 cy=1 id=1 x=1"];
+            assert!(shown == joined || keeps_both, "round {round_of_ada}, {order:?}: {shown}");
+        }
+    }
+}
