@@ -266,11 +266,18 @@ fn is_abandoned(history: &History, attempt: &Stored, retry: &Stored) -> bool {
 pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };
     let (live, seen) = (state.live_dots(), siblings.seen());
-    let has_new_era = |write: &Stored| {
-        let mut lineages = siblings.iter().map(|(dot, version)| Lineage::of_version(*dot, version));
-        lineages.any(|lineage| lineage.dots.contains(write.dot) && matches!(lineage.era, Some(Era::Hash(_))))
-    };
     let ledger = &history.ledger;
+    let lineages = Vec::from_iter(siblings.iter().map(|(dot, version)| Lineage::of_version(*dot, version)));
+    let began_unshared_era = |write: &Stored| {
+        let is_ancestor =
+            |other: &Stored| other.key == key && other.dot != write.dot && write.lineage.contains(other.dot);
+        !ledger.stored.iter().any(is_ancestor)
+            && lineages.iter().any(|lineage| {
+                lineage.dots.contains(write.dot)
+                    && matches!(lineage.era, Some(Era::Hash(_)))
+                    && lineages.iter().any(|other| other.era != lineage.era)
+            })
+    };
     let versions = Vec::from_iter(ledger.stored.iter().filter(|write| live.contains(&write.dot)));
     for write in ledger.stored.iter().filter(|write| write.key == key) {
         let Some(edit) = write.edit.map(|edit| &ledger.edits[&edit]) else { continue };
@@ -293,7 +300,7 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
         };
         if Exemption::ResolvedTwice
                 .applies_if(edit.resolves_siblings && ledger.stored.iter().any(is_concurrent_resolution))
-            || Exemption::ResolutionBeganEra.applies_if(edit.resolves_siblings && has_new_era(write))
+            || Exemption::ResolutionBeganEra.applies_if(edit.resolves_siblings && began_unshared_era(write))
             // A stub sends no base, and a client that has merged siblings has no single value to send.
             || Exemption::BaseNotSent.applies_if(lacks_base)
             || Exemption::EditResent.applies_if(write.duplicates(history).any(|other| other.op != write.op))
