@@ -246,6 +246,8 @@ pub struct History {
     pub superseders: BTreeMap<Dot, Vec<Dot>>,
     /// The writes of each request in keyspaces that keep ancestors, where readers get only one of them.
     pub attempts_with_ancestors: BTreeMap<OpIndex, Vec<Dot>>,
+    /// The write-backs that a delete can hide. Those of documents are left out, because C57 follows their edits.
+    pub write_backs_with_ancestors: BTreeSet<Dot>,
     /// For each write id, the requests that put a value containing it.
     pub writers: BTreeMap<u64, Vec<OpIndex>>,
     /// The op of each hash of a request id.
@@ -377,7 +379,7 @@ impl History {
     pub fn resolved_within(&mut self, key: KeyIndex, dot: Dot, state: &KeyState) {
         let live = state.live_dots();
         let mut gone = self.deletes_within(key, &state.seen(), END);
-        gone.extend(self.duplicates_within(key, &state.seen()));
+        gone.extend(self.redundant_within(key, &state.seen()));
         gone.retain(|gone| !live.contains(gone));
         self.passed_over.insert(dot, gone);
     }
@@ -390,8 +392,38 @@ impl History {
         self.dead_at.insert(dot, dead);
     }
 
-    /// Returns the writes in `context` that a reader need not get, because it knows another attempt of their request.
-    pub fn duplicates_within(&self, key: KeyIndex, context: &DotSet) -> Vec<Dot> {
+    /// Returns the writes in `context` that a reader need not get: duplicate attempts, and write-backs of deleted values.
+    pub fn redundant_within(&self, key: KeyIndex, context: &DotSet) -> Vec<Dot> {
+        let mut redundant = self.duplicates_within(key, context);
+        for dot in self.write_backs_with_ancestors.iter().filter(|dot| context.contains(**dot)) {
+            let is_replaced =
+                self.superseders.get(dot).into_iter().flatten().any(|later| context.contains(*later));
+            if self.dots[dot].key == key && !is_replaced && self.is_deleted_write_back(*dot, context) {
+                redundant.push(*dot);
+            }
+        }
+        redundant
+    }
+
+    /// Returns whether this is a write-back with ancestors, and the deletes in `context` have seen all its inputs that
+    /// are not redundant themselves.
+    fn is_deleted_write_back(&self, dot: Dot, context: &DotSet) -> bool {
+        let is_known_delete = |write: Dot| {
+            self.dots.get(&write).is_some_and(|fact| {
+                fact.value.is_none()
+                    && (context.contains(write) || self.was_collected(fact.key, write, fact.stamp))
+            })
+        };
+        self.write_backs_with_ancestors.contains(&dot)
+            && self.seen_by(dot).iter().all(|input| {
+                self.came_after(*input).into_iter().chain([*input]).any(is_known_delete)
+                    || self.knows_duplicate(*input, context)
+                    || self.is_deleted_write_back(*input, context)
+            })
+    }
+
+    /// Returns the writes in `context` of whose request it also covers another attempt.
+    fn duplicates_within(&self, key: KeyIndex, context: &DotSet) -> Vec<Dot> {
         let attempts = self
             .attempts_with_ancestors
             .iter()
@@ -444,7 +476,9 @@ impl History {
             later.iter().chain(of_attempts.flatten()).chain(self.retries_of(*dot)).any(is_known)
         };
         let within = expiring.iter().copied().filter(|dot| context.contains(*dot));
-        within.filter(|dot| lives(dot) && !superseded(dot) && !self.knows_duplicate(*dot, context)).collect()
+        let is_redundant =
+            |dot: Dot| self.knows_duplicate(dot, context) || self.is_deleted_write_back(dot, context);
+        within.filter(|dot| lives(dot) && !superseded(dot) && !is_redundant(*dot)).collect()
     }
 
     /// Returns the retries that replace this write as one of their earlier attempts.

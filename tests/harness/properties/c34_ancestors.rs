@@ -1,7 +1,7 @@
 //! C34: the base of a three-way merge is the true common ancestor, or `lost`.
 //!
 //! The checker keeps its own record of descent, as plain sets of dots built from the versions that each client
-//! was given. Only the deletes, expired values and duplicate attempts of a read, which replies omit, are taken from
+//! was given. Only the deletes, expired values and redundant versions of a read, which replies omit, are taken from
 //! its token.
 //! `on_version` checks each new lineage and each kept ancestor against that record, and `on_bases` each base.
 
@@ -42,7 +42,7 @@ impl Descents {
     /// Returns the descent of a read that returned `shown`, and whose token has this lineage.
     fn of_read(&self, history: &History, key: KeyIndex, shown: &[Dot], lineage: &Lineage) -> Descent {
         let mut read = history.deletes_within(key, &lineage.dots, END);
-        read.extend(history.duplicates_within(key, &lineage.dots));
+        read.extend(history.redundant_within(key, &lineage.dots));
         read.extend(shown);
         let descent = self.of(&read).filter(|descent| descent.era == lineage.era);
         descent.unwrap_or(Descent { era: lineage.era, dots: BTreeSet::new() })

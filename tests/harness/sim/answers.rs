@@ -449,7 +449,7 @@ impl World {
             true => self.history.writes_within(key, &context.seen),
             false => self.history.deletes_within(key, &context.seen, now),
         };
-        for dot in unshown.into_iter().chain(self.history.duplicates_within(key, &context.seen)) {
+        for dot in unshown.into_iter().chain(self.history.redundant_within(key, &context.seen)) {
             if !seen.dots.contains(&dot) {
                 seen.dots.push(dot);
             }

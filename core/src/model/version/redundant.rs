@@ -98,14 +98,21 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Returns whether the version is a duplicate attempt, and so are all its other edits that `others` lack.
+    /// Returns whether the version is a duplicate attempt or a write-back, and all its edits that `others` lack are
+    /// duplicates.
     fn adds_only(
         &self,
         state: &Siblings,
         others: &[Candidate],
         is_duplicate: impl Fn(RequestMark) -> bool,
     ) -> bool {
-        if others.is_empty() || !self.version.request.is_some_and(&is_duplicate) {
+        let is_write_back = self.version.receipt.is_some() && self.version.content.value().is_some();
+        if !is_write_back && !self.version.request.is_some_and(&is_duplicate) {
+            return false;
+        }
+        // Beside other values, a write-back still saves their join some steps.
+        let others = Vec::from_iter(others.iter().filter(|it| !is_write_back || it.version.is_delete()));
+        if others.is_empty() {
             return false;
         }
         let mut rest = self.lineage.clone();
@@ -123,7 +130,10 @@ impl<'a> Candidate<'a> {
         }
         // The retry of a stale put has added only its own change to a successor, so no sibling has its original.
         let had_writes = !rest.dots.is_empty();
-        rest.dots = rest.dots.minus(&self.collected);
+        // The inputs that a write-back has read from other nodes look collected too, but it is their only copy.
+        if !is_write_back {
+            rest.dots = rest.dots.minus(&self.collected);
+        }
         // A hashed era was collected with those writes. An editor's era is in its merge, which this has not replaced.
         if rest.dots.is_empty() && (had_writes || rest.follows_merge()) {
             rest.era = None;
@@ -153,4 +163,73 @@ fn remove(
         }
     }
     removed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{ActorId, PluginHash};
+    use crate::model::version::{Ancestry, Content, REQUESTS_MAX, Receipt, Requests, Stamp, StoredRequest};
+    use bytes::Bytes;
+
+    const ADA: Dot = Dot { actor: ActorId(1), counter: 1 };
+    const BEN: Dot = Dot { actor: ActorId(2), counter: 1 };
+    const JOIN: Dot = Dot { actor: ActorId(3), counter: 1 };
+    const EQUAL_JOIN: Dot = Dot { actor: ActorId(4), counter: 1 };
+    const DELETE: Dot = Dot { actor: ActorId(5), counter: 1 };
+
+    fn dots(all: &[Dot]) -> DotSet {
+        let mut dots = DotSet::new();
+        for dot in all {
+            dots.join(&DotSet::only(*dot));
+        }
+        dots
+    }
+
+    fn tombstone(lineage: &[Dot], requests: Requests) -> Version {
+        let lineage = Lineage { era: None, dots: dots(lineage) };
+        Version {
+            content: Content::Tombstone,
+            stamp: Stamp::default(),
+            content_type: None,
+            request: None,
+            receipt: None,
+            expires_at: None,
+            ancestry: Some(Box::new(Ancestry { lineage, past: Bytes::new(), requests: Some(requests) })),
+        }
+    }
+
+    /// Stores the join of Ada's and Ben's writes, by an owner whose own copy lacks the `unreceived` ones.
+    fn write_back(state: &mut Siblings, dot: Dot, unreceived: &[Dot]) {
+        let mut requests = Requests::join(&[vec![StoredRequest::write_back(dot, 0)]], REQUESTS_MAX);
+        requests.unreceived = dots(unreceived);
+        let receipt =
+            Receipt { merged_from: vec![ADA, BEN], plugin: PluginHash([0; 32]), epoch: 0, generation: 1 };
+        let version = Version {
+            content: Content::Value(Bytes::from_static(b"joined")),
+            receipt: Some(receipt),
+            ..tombstone(&[ADA, BEN, dot], requests)
+        };
+        state.write(&dots(&[ADA, BEN]), dot, 0, version);
+    }
+
+    #[test]
+    fn only_a_delete_hides_equal_write_backs() {
+        let mut state = Siblings::default();
+        write_back(&mut state, JOIN, &[]);
+        write_back(&mut state, EQUAL_JOIN, &[]);
+        assert_eq!(state.visible().count(), 2);
+        state.write(&dots(&[ADA, BEN]), DELETE, 0, tombstone(&[ADA, BEN, DELETE], Requests::default()));
+        assert_eq!(state.redundant_dots(), [JOIN, EQUAL_JOIN]);
+    }
+
+    #[test]
+    fn delete_of_one_input_hides_no_write_back() {
+        for unreceived in [Vec::new(), vec![BEN]] {
+            let mut state = Siblings::default();
+            write_back(&mut state, JOIN, &unreceived);
+            state.write(&dots(&[ADA]), DELETE, 0, tombstone(&[ADA, DELETE], Requests::default()));
+            assert_eq!(state.visible().count(), 2);
+        }
+    }
 }

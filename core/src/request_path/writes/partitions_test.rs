@@ -61,29 +61,78 @@ fn attempt_after_a_delete_undoes_no_later_one() {
     }
 }
 
+/// Returns the settings of both kinds of merge, with write-backs.
+fn with_write_backs() -> [Settings; 2] {
+    [merge_at_write(), merge_at_read()]
+        .map(|settings| Settings { write_back_delay_ms: Some(2_000), ..settings })
+}
+
+/// Gives the nodes `a` and `b` the same two siblings, and cuts `b` off.
+fn split_with_siblings(scene: &mut Scene, a: usize, b: usize) {
+    scene.split_at("id=1");
+    scene.update(a, "ada=1");
+    scene.update(b, "ben=1");
+    scene.deliver(a, b);
+    scene.deliver(b, a);
+    scene.set_links(true);
+    scene.cut_off(b);
+}
+
+/// Reads at two nodes for several write-back delays.
+fn keep_reading(scene: &mut Scene, a: usize, c: usize) {
+    for _ in 0..10 {
+        scene.cluster.get(a, Level::Quorum);
+        scene.cluster.get(c, Level::Quorum);
+        scene.cluster.run_for(2_000);
+    }
+}
+
+fn await_write_back(scene: &mut Scene, a: usize, c: usize) {
+    keep_reading(scene, a, c);
+    assert_eq!(scene.stored(a).unwrap().live_dots().len(), 1, "the join was written back");
+}
+
+#[test]
+fn write_back_undoes_no_delete() {
+    for settings in with_write_backs() {
+        check(settings, GONE, &[], |scene, [a, b, c]| {
+            split_with_siblings(scene, a, b);
+            scene.delete(b);
+            await_write_back(scene, a, c);
+            let written = [a, b].map(|node| scene.stored(node).unwrap().live_dots()).concat();
+            assert_eq!(scene.heal(), GONE);
+            keep_reading(scene, a, c);
+            let left = scene.stored(a).map(|state| state.live_dots()).unwrap_or_default();
+            assert!(left.iter().all(|dot| written.contains(dot)), "no further write-back follows");
+        });
+    }
+}
+
+#[test]
+fn write_back_adds_nothing_to_a_successor() {
+    for settings in with_write_backs() {
+        check(settings, "id=2", &[], |scene, [a, b, c]| {
+            split_with_siblings(scene, a, b);
+            scene.delete(b);
+            scene.update(b, "id=2");
+            await_write_back(scene, a, c);
+        });
+    }
+}
+
 #[test]
 fn attempt_after_a_write_back_undoes_no_delete() {
-    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
-        scene.split_at("id=1");
-        scene.update(a, "ada=1");
-        scene.update(b, "ben=1");
-        scene.deliver(a, b);
-        scene.deliver(b, a);
-        scene.set_links(true);
-        scene.cut_off(b);
-        let editor = scene.read(b);
-        let put = scene.edit(&editor, "tea=1");
-        scene.retry(b, &put);
-        scene.delete(b);
-        for _ in 0..10 {
-            scene.cluster.get(a, Level::Quorum);
-            scene.cluster.get(c, Level::Quorum);
-            scene.cluster.run_for(2_000);
-        }
-        assert_eq!(scene.stored(a).unwrap().live_dots().len(), 1, "the join was written back");
-        scene.send(a, &put);
-    });
+    for settings in with_write_backs() {
+        check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
+            split_with_siblings(scene, a, b);
+            let editor = scene.read(b);
+            let put = scene.edit(&editor, "tea=1");
+            scene.retry(b, &put);
+            scene.delete(b);
+            await_write_back(scene, a, c);
+            scene.send(a, &put);
+        });
+    }
 }
 
 #[test]
