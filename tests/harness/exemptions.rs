@@ -90,7 +90,7 @@ pub enum Exemption {
     AdditionRetryUnmarked,
     /// plugins.md, "Built-in plugins": a removal is refused, because its context cannot tell what it saw.
     RemovalUndecidable,
-    /// P4: a resolution was stored while the delete was on its way.
+    /// P4: a resolution was stored while the delete was on its way, without ancestors or before protocol 9.
     ResolutionRacedDelete,
     /// documents.md, "Resent edits": an edit was stored again, under another request id or without the mark of a retry.
     EditResent,

@@ -191,11 +191,23 @@ fn check_deletes(history: &History, shown: &Document, known: &DotSet, own: Optio
 
 /// Returns whether a write may survive a delete that has not seen it.
 fn survives(history: &History, write: &Stored, delete: &Delete) -> bool {
+    let has_missed_edit = || write.document.tally.keys().any(|edit| delete.has_missed(history, *edit));
+    let is_surviving_input = |input: &Stored| {
+        input.key == write.key
+            && input.edit.is_some()
+            && write.lineage.contains(input.dot)
+            && !delete.covered.contains(input.dot)
+            && survives(history, input, delete)
+    };
     match write.duplicates(history).find(|other| delete.covered.contains(other.dot)) {
         // It was merged with an edit that is concurrent with the delete, and that keeps the whole document.
-        Some(_) if write.document.tally.keys().any(|edit| delete.has_missed(history, *edit)) => true,
+        Some(_) if has_missed_edit() => true,
         Some(deleted) => Exemption::EditResent.applies_if(write.op != deleted.op),
-        None => write.edit.is_some() || Exemption::ResolutionRacedDelete.applies_if(write.op.is_none()),
+        // A write-back has no edit of its own, so it survives only with one that it has joined.
+        None if write.op.is_none() => {
+            has_missed_edit() || history.ledger.stored.iter().any(is_surviving_input)
+        }
+        None => write.edit.is_some(),
     }
 }
 

@@ -275,7 +275,12 @@ impl Stage<'_> {
         if let Some(state) = self.read(key).await? {
             let is_new_resolution = match &state {
                 KeyState::Causal(it) => {
-                    it.values().all(|(dot, version)| version.receipt.is_some() && !before.contains(*dot))
+                    let mut values = it.visible().filter(|(_, version)| version.content.value().is_some());
+                    values.all(|(dot, version)| {
+                        let can_be_hidden =
+                            version.ancestry.as_ref().is_some_and(|ancestry| ancestry.requests.is_some());
+                        version.receipt.is_some() && !before.contains(*dot) && !can_be_hidden
+                    })
                 }
                 _ => false,
             };
