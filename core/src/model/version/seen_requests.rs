@@ -6,6 +6,7 @@
 
 use super::{DotSet, FIRST_ATTEMPTS, KeyState, Parent, RequestMark, Span};
 use crate::base::id::Dot;
+use std::cell::LazyCell;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// How many of the newest writes a context names. Each takes 19 bytes of the token.
@@ -86,7 +87,13 @@ impl KeyState {
         };
         let mut by_age = Vec::new();
         for (_, version) in siblings.iter() {
-            let seen = version.requests().filter(|write| lineage.dots.contains(write.dot));
+            // The client has also seen the writes that its era stands for. Few reads need to decode them.
+            let before_era = LazyCell::new(|| {
+                version.era_start().filter(|start| lineage.begins_after(start)).unwrap_or_default()
+            });
+            let seen = version
+                .requests()
+                .filter(|write| lineage.dots.contains(write.dot) || before_era.dots.contains(write.dot));
             by_age.extend(seen.take(NEWEST_MAX).map(|write| hash(write.mark)).enumerate());
         }
         by_age.sort_unstable();

@@ -1,11 +1,12 @@
 //! Scenario tests of documents whose lineage is replaced by a hash.
 
 use super::document_scene_test::*;
+use crate::base::id::Millis;
 use crate::base::mutant::Mutant;
 use crate::base::ring::token;
 use crate::model::request::{Basis, Operation};
 use crate::model::storage_key;
-use crate::model::version::{Era, KeyState, Lineage};
+use crate::model::version::{Context, Era, KeyState, Lineage, Shown};
 
 #[test]
 #[ignore = "long: runs many edits"]
@@ -114,6 +115,18 @@ fn first_edit(scene: &mut Scene, change: &str) -> Operation {
     assert_ne!(era(scene), before);
     scene.set_links(false);
     put
+}
+
+#[test]
+#[ignore = "long: restarts a node many times"]
+fn context_names_requests_from_before_its_era() {
+    race_with_era("ada=1 id=1 n=20", |scene| {
+        first_edit(scene, "ada=1");
+        let state = scene.stored(0).unwrap();
+        let named = Context::of_state(&state, Millis(0), Some(Shown::Unknown)).requests;
+        let KeyState::Causal(siblings) = state else { panic!() };
+        assert_eq!(siblings.requests().take_while(|write| named.contains(write.mark)).count(), 8);
+    });
 }
 
 #[test]
