@@ -292,4 +292,46 @@ mod tests {
             assert_eq!(Vec::from_iter(Requests { list, ..Requests::default() }.iter()), [write(1, 9)]);
         }
     }
+
+    #[test]
+    fn kinds_and_era_start_keep_their_bytes() {
+        let writes = vec![
+            write(1, 300),
+            write(1, 9),
+            StoredRequest { kind: WriteKind::Deleted, ..write(1, 4) },
+            StoredRequest { kind: WriteKind::WriteBack, ..write(2, 7) },
+            write(2, 3),
+        ];
+        let start = Lineage { era: None, dots: write(2, 7).span() };
+        // No era and one span: actor 2, after counter 3, of length 4.
+        let start_bytes: &[u8] = &[0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 3, 4];
+        let parts: &[&[u8]] = &[
+            // An edit of actor 1, with the counter 300 and a span of 150. Each write is followed by its mark.
+            &[1, 0, 0, 0, 0, 0, 0, 0, 1, 0xac, 0x02, 0x96, 0x01],
+            &[44; 16],
+            // An edit of the same actor.
+            &[0, 9, 5],
+            &[9; 16],
+            // A deleted write repeats its actor.
+            &[2, 0, 0, 0, 0, 0, 0, 0, 1, 4, 2],
+            &[4; 16],
+            // A write-back of actor 2.
+            &[3, 0, 0, 0, 0, 0, 0, 0, 2, 7, 4],
+            &[7; 16],
+            // An edit takes over only the actor, not the kind.
+            &[0, 3, 2],
+            &[3; 16],
+            // The tag and the length of an era's start.
+            &[0, 0, 1, 12],
+            start_bytes,
+        ];
+        let stored = Requests { list: Bytes::from(parts.concat()), ..Requests::default() };
+
+        let mut encoded = Requests::join(std::slice::from_ref(&writes), REQUESTS_MAX);
+        encoded.add_era_start(&start);
+        assert_eq!(encoded, stored);
+        assert_eq!(Vec::from_iter(stored.iter()), writes);
+        assert_eq!(stored.after_writes().unwrap().0, start_bytes);
+        assert_eq!(Lineage::read(&mut Reader::new(Bytes::copy_from_slice(start_bytes))), Ok(start));
+    }
 }
