@@ -40,7 +40,8 @@ impl Membership {
         if !self.is_member && self.has_joined() {
             self.join_state.stop_serving();
         }
-        self.join_state.set_absent(layout.absent().any(|node| node == own));
+        // Migrated metadata lists no disks yet, and may name a loss that was repaired long ago.
+        self.join_state.set_absent(!layout.disks.is_empty() && layout.absent().any(|node| node == own));
         let gone: Vec<NodeId> =
             self.peers.keys().copied().filter(|peer| layout.nodes().all(|node| node != *peer)).collect();
         gone.into_iter().for_each(|node| self.remove_peer(node));

@@ -136,6 +136,21 @@ fn a_disk_that_was_forgotten_stays_forgotten() {
 }
 
 #[test]
+fn an_earlier_loss_does_not_delay_serving() {
+    let catalog: &[OldKeyspace] = &[("k", 5, 10)];
+    let mut cluster = migrated([catalog; 3], false);
+    boot(&mut cluster, 2);
+    let mut metadata = cluster.nodes[2].metadata().clone();
+    assert!(metadata.layout.disks.is_empty());
+    let former = DiskId(!identity(&cluster, 2).disk.0);
+    metadata.layout.lost.insert(cluster.id(2), former);
+    cluster.nodes[2]
+        .enter_membership(cluster.now, &mut Vec::new(), |membership, ctx| membership.follow(ctx, &metadata));
+    cluster.run_for(30_000);
+    assert!(cluster.nodes[2].accepts_requests());
+}
+
+#[test]
 fn a_lattice_of_several_old_fragments_is_read_and_checked() {
     let mut head = BytesMut::from(&[1, 3, 0, 0, 5, 0, 2][..]);
     for (actor, value) in [(1, b"left"), (2, b"more")] {
