@@ -56,7 +56,9 @@ fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version)
             if let Some(op) = fact.op.filter(|_| version.ancestry.is_some()) {
                 history.attempts_with_ancestors.entry(op).or_default().push(dot);
             }
-            if version.receipt.is_some() && version.ancestry.is_some() && !history.is_document(key) {
+            let lists_requests =
+                version.ancestry.as_ref().is_some_and(|ancestry| ancestry.requests.is_some());
+            if version.receipt.is_some() && lists_requests && !history.is_document(key) {
                 history.write_backs_with_ancestors.insert(dot);
             }
             history.learn(dot, fact);
