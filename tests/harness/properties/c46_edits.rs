@@ -55,6 +55,8 @@ pub struct Ledger {
     pub sent: BTreeMap<OpIndex, EditId>,
     /// The documents that coordinators stored, in that order.
     pub stored: Vec<Stored>,
+    /// For each version of a document, the machine and time of each write to a disk, including hints.
+    pub copies: BTreeMap<Dot, Vec<(usize, u64)>>,
     /// The deletes that clients sent.
     pub deletes: BTreeMap<OpIndex, Delete>,
     /// The edits that a stored delete had seen. C57 checks when they may return.
@@ -200,7 +202,7 @@ fn was_lost(history: &History, shown: &Document, edit: EditId) -> bool {
         // A read can return an unacknowledged document. If all of it is then lost, nodes cannot tell it from one that
         // was deleted and collected (docs/decisions/merging-at-write.md, "A collected document is not awaited").
         let is_gone = |write: &Stored| {
-            write.precedes_disk_loss(history) && !write.document.tally.keys().any(|id| shown.has(*id))
+            write.has_lost_all_copies(history) && !write.document.tally.keys().any(|id| shown.has(*id))
         };
         let mut writes = ledger.stored.iter().filter(|write| write.edit == Some(edit)).peekable();
         writes.peek().is_some() && writes.all(is_gone)

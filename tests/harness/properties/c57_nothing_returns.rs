@@ -94,10 +94,27 @@ impl Stored {
         history.ledger.stored.iter().filter(is_duplicate)
     }
 
-    /// Returns whether the coordinator lost its disk after this write.
-    pub(super) fn precedes_disk_loss(&self, history: &History) -> bool {
+    /// Returns whether every disk that was given this write has since been lost. A later version is a copy too, unless
+    /// its coordinator knew the write only from a client.
+    pub(super) fn has_lost_all_copies(&self, history: &History) -> bool {
+        let is_lost = |holder: usize, from_us: u64, to_us: u64| {
+            history
+                .losses
+                .disk_losses()
+                .any(|(at_us, node)| node == holder && (from_us..=to_us).contains(&at_us))
+        };
         let Some(issued_us) = history.issued_us(self.dot) else { return false };
-        history.losses.disk_losses().any(|(at_us, node)| node == self.node && at_us >= issued_us)
+        let mut copies = vec![(self.node, issued_us)];
+        for write in history.ledger.stored.iter().filter(|write| write.key == self.key) {
+            let Some(made_us) = history.issued_us(write.dot) else { continue };
+            let had_copy = copies.iter().any(|&(node, at_us)| {
+                node == write.node && at_us <= made_us && !is_lost(node, at_us, made_us)
+            });
+            if write.dot == self.dot || (had_copy && write.lineage.contains(self.dot)) {
+                copies.extend(history.ledger.copies.get(&write.dot).into_iter().flatten().copied());
+            }
+        }
+        copies.iter().all(|&(node, at_us)| is_lost(node, at_us, u64::MAX))
     }
 
     fn is_first_attempt_of(&self, retry: &Stored) -> bool {

@@ -53,6 +53,7 @@ impl World {
     fn check_record(&mut self, node: usize, key: &Bytes, record: &Record, is_merge: bool) -> Check {
         if let Some(index) = self.key_of_storage.get(key).copied() {
             self.check_state(node, index, record)?;
+            self.note_document_copies(node, index, record);
             if let Ok(state) = codec::state(record) {
                 c4_no_resurrection::on_written(&self.history, index, &state, self.latest_clock)?;
                 if !is_merge {
@@ -73,8 +74,23 @@ impl World {
             };
             self.count(if hint.state.is_some() { "hint kept" } else { "marker kept" });
             self.check_named(node, keyspace, &key, hint.state.as_ref())?;
+            if let (Some(index), Some(state)) = (self.key_of_name.get(&(keyspace, key)).copied(), &hint.state)
+            {
+                self.note_document_copies(node, index, state);
+            }
         }
         Ok(())
+    }
+
+    /// Records the versions of a document that a node writes to its disk.
+    fn note_document_copies(&mut self, node: usize, key: KeyIndex, record: &Record) {
+        if self.history.is_document(key)
+            && let Ok(state) = codec::state(record)
+        {
+            for dot in state.live_dots() {
+                self.history.ledger.copies.entry(dot).or_default().push((node, self.now_us));
+            }
+        }
     }
 
     /// Checks that a key is known, and its state if there is one.
@@ -95,6 +111,7 @@ impl World {
     /// both.
     pub(super) fn check_ingested(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
         self.check_state(node, key, record)?;
+        self.note_document_copies(node, key, record);
         self.last_seen.remove(&(node, key));
         self.ingested.insert((node, key));
         let Ok(state) = codec::state(record) else { return Ok(()) };
