@@ -24,6 +24,7 @@ use crate::base::mutant::mutant;
 use crate::model::boot_info::MemberRecord;
 use crate::model::catalog::CatalogDigest;
 use crate::model::config::Config;
+use crate::model::layout::Layout;
 use crate::model::presence::RejoinReason;
 use crate::model::request::{Outcome, Problem};
 use crate::model::storage_key;
@@ -115,14 +116,6 @@ impl JoinState {
     pub(super) fn stop_serving(&mut self) {
         debug_assert!(self.service != Service::Leaving, "R16: a leaving process never returns to joining");
         self.service = Service::Joining;
-    }
-
-    /// Records whether the metadata counts this member as absent. An empty disk may serve before it learns that.
-    pub(super) fn set_absent(&mut self, is_absent: bool) {
-        self.is_absent = is_absent;
-        if is_absent && self.service == Service::Serving {
-            self.service = Service::AwaitingListing;
-        }
     }
 
     /// Discards the reports of a member that has left.
@@ -321,8 +314,23 @@ impl Membership {
         }
     }
 
+    /// Records whether the metadata counts this member as absent. An empty disk may serve before it learns that.
+    pub(super) fn follow_absence(&mut self, ctx: &mut StepContext, layout: &Layout) {
+        self.join_state.is_absent = layout.awaits_listing(self.own.node);
+        if self.join_state.is_absent && self.is_serving() {
+            self.join_state.service = Service::AwaitingListing;
+            // The lost disk itself is never listed. It is given up, which has its own notice.
+            if layout.lost.get(&self.own.node) != Some(&self.identity.now().disk) {
+                ctx.effects.push(Effect::Notice(Notice::AwaitingListing));
+            }
+        }
+    }
+
     fn serve_unless_absent(&mut self, ctx: &mut StepContext) {
         if self.join_state.is_absent {
+            if self.join_state.is_joining() {
+                ctx.effects.push(Effect::Notice(Notice::AwaitingListing));
+            }
             self.join_state.service = Service::AwaitingListing;
             return;
         }

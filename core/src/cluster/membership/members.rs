@@ -40,8 +40,7 @@ impl Membership {
         if !self.is_member && self.has_joined() {
             self.join_state.stop_serving();
         }
-        // Migrated metadata lists no disks yet, and may name a loss that was repaired long ago.
-        self.join_state.set_absent(!layout.disks.is_empty() && layout.absent().any(|node| node == own));
+        self.follow_absence(ctx, layout);
         let gone: Vec<NodeId> =
             self.peers.keys().copied().filter(|peer| layout.nodes().all(|node| node != *peer)).collect();
         gone.into_iter().for_each(|node| self.remove_peer(node));

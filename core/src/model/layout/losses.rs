@@ -84,6 +84,12 @@ impl Layout {
         self.nodes().filter(|node| self.is_absent(*node) && !self.is_invited(*node))
     }
 
+    /// Returns whether a member must not serve until its new disk is listed.
+    pub(crate) fn awaits_listing(&self, node: NodeId) -> bool {
+        // Migrated metadata lists no disks yet, and may name a loss that was repaired long ago.
+        !self.disks.is_empty() && self.is_absent(node) && self.has(node) && !self.is_invited(node)
+    }
+
     fn service(&self, ring: &Ring, primaries: &[NodeId]) -> Service {
         let mut best = Service::None;
         for left in primaries.iter().filter(|node| !self.is_absent(**node)) {

@@ -9,6 +9,7 @@ use crate::model::request::{Basis, Level};
 use crate::protocol::admin::{
     AdminProblem, AdminReply, AdminRequest, ChangeControl, ChangeEffect, Preview, When,
 };
+use crate::protocol::event::Notice;
 use crate::protocol::message::{ConsensusMessage, Message};
 use crate::scenario::{Cluster, values};
 
@@ -269,6 +270,7 @@ fn with_unlisted_disk() -> Cluster {
 fn a_lost_member_serves_once_it_is_listed() {
     let mut cluster = with_unlisted_disk();
     assert!(!cluster.nodes[2].accepts_requests());
+    assert_eq!(cluster.notices.iter().filter(|notice| **notice == Notice::AwaitingListing).count(), 1);
     cluster.release();
     cluster.run_for(30_000);
     assert_eq!(stored(&cluster, 2), KEYS);

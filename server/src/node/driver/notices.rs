@@ -31,6 +31,10 @@ impl Driver {
                 self.serving.send_replace(self.node.accepts_requests());
                 tracing::info!(recognised, "joined");
             }
+            Notice::AwaitingListing => tracing::warn!(
+                "this node was declared lost or forgotten, and serves no keys until a majority of the \
+                 voters has listed its new disk; if that takes long, see `merganser cluster status`"
+            ),
             Notice::Rebuilt => tracing::info!("refilled"),
             Notice::NameInUse { by, rival } => {
                 self.serving.send_replace(false);
