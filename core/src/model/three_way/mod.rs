@@ -9,6 +9,7 @@ mod replay;
 mod resends;
 mod runs;
 mod steps;
+mod work;
 
 use crate::base::id::{ActorId, Dot};
 use crate::base::mutant::{Mutant, mutant};

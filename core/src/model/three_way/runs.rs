@@ -5,6 +5,7 @@
 //! has a known parent and the last is a kept version.
 
 use super::steps::is_own_edit;
+use super::work::Work;
 use crate::base::id::{ActorId, Dot};
 use crate::model::version::{Ancestor, DotSet, EDITS_MAX, Edits, Lineage};
 
@@ -13,13 +14,19 @@ pub(super) struct History<'a> {
     /// Its values, earliest first.
     pub(super) values: Vec<&'a Ancestor>,
     pub(super) edits: &'a Edits,
+    pub(super) work: &'a Work,
 }
 
-impl History<'_> {
-    /// Returns whether all writes that `after` adds to `before` belong to runs that descend from `before`.
-    pub(super) fn has_only_runs(&self, before: &Ancestor, after: &Ancestor) -> bool {
+impl<'a> History<'a> {
+    /// Returns whether all writes that `after` adds to `before` belong to runs that descend from `before`. Nothing is
+    /// proven once the work budget is exhausted.
+    pub(super) fn has_only_runs(&self, before: &'a Ancestor, after: &Ancestor) -> bool {
         let mut proven = before.lineage.dots.clone();
         for value in &self.values {
+            if self.work.is_exhausted() {
+                return false;
+            }
+            self.work.add_comparisons(1);
             let lineage = &value.lineage;
             if lineage.era != after.lineage.era
                 || !lineage.within(&after.lineage)
@@ -37,8 +44,9 @@ impl History<'_> {
                 }
                 continue;
             }
+            self.work.add_intersection();
             let (common, added) = (lineage.dots.intersection(&proven), lineage.dots.minus(&proven));
-            let mut starts = self.values.iter().copied().chain([before]);
+            let mut starts = self.scan().chain([before]);
             if is_own_edit(value, &added)
                 || starts.any(|start| start.lineage.dots == common && self.is_run(start, &added))
             {
@@ -48,8 +56,13 @@ impl History<'_> {
         after.lineage.dots.within(&proven)
     }
 
+    /// Returns the values, and counts a comparison for each that is visited.
+    fn scan(&self) -> impl Iterator<Item = &'a Ancestor> {
+        self.values.iter().copied().inspect(|_| self.work.add_comparisons(1))
+    }
+
     fn is_stored(&self, lineage: &Lineage) -> bool {
-        self.values.iter().any(|value| value.dot.is_some() && value.lineage == *lineage)
+        self.scan().any(|value| value.dot.is_some() && value.lineage == *lineage)
     }
 
     /// Returns whether one coordinator made all these writes, and had `start` before the first.
@@ -68,13 +81,16 @@ impl History<'_> {
 
     /// Returns whether another coordinator has built on one of these writes of `actor`, which can end their pins.
     fn is_built_on(&self, actor: ActorId, writes: &DotSet) -> bool {
-        let mut others = self.values.iter().filter(|value| value.dot.is_some_and(|dot| dot.actor != actor));
-        others.any(|value| !value.lineage.dots.intersection(writes).is_empty())
+        let mut others = self.scan().filter(|value| value.dot.is_some_and(|dot| dot.actor != actor));
+        others.any(|value| {
+            self.work.add_intersection();
+            !value.lineage.dots.intersection(writes).is_empty()
+        })
     }
 
     /// Returns whether the list of edits shows that none of these writes precedes `write`.
     fn is_first(&self, write: Dot, writes: &DotSet) -> bool {
-        let dots = self.edits.iter().map(|edit| edit.dot);
+        let dots = self.edits.iter().inspect(|_| self.work.add(1)).map(|edit| edit.dot);
         match dots.filter(|dot| dot.actor == write.actor && dot.counter < write.counter).max() {
             Some(previous) => !writes.contains(previous),
             None => self.edits.iter().count() < EDITS_MAX,
@@ -83,7 +99,7 @@ impl History<'_> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::base::id::Millis;
     use crate::model::version::{AppliedEdit, EditId, Pin, Stamp, StoredEdit};
@@ -93,7 +109,7 @@ mod tests {
     }
 
     /// Returns a version that has each actor's writes up to a counter. The last is its own.
-    fn version(writes: &[(u64, u64)]) -> Ancestor {
+    pub(crate) fn version(writes: &[(u64, u64)]) -> Ancestor {
         let own = dot(*writes.last().unwrap());
         let mut dots = DotSet::new();
         for write in writes {
@@ -124,7 +140,8 @@ mod tests {
         };
         let edits =
             Edits::join((1..=after.lineage.dots.last(ActorId(2))).map(edit).collect(), None, EDITS_MAX);
-        History { values: values.to_vec(), edits: &edits }.has_only_runs(values[0], after)
+        History { values: values.to_vec(), edits: &edits, work: &Work::new(2) }
+            .has_only_runs(values[0], after)
     }
 
     #[test]

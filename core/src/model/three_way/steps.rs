@@ -10,6 +10,7 @@
 
 use super::resends::may_count_twice;
 use super::runs::History;
+use super::work::Work;
 use super::{Place, Resends, winners_can_differ};
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
@@ -118,7 +119,9 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], deleted: &DotSet, mutant: O
             let exact = Rules { accepts: Accepts::Runs, ..rules };
             let mut candidates =
                 (0..versions.len()).filter(|trunk| *trunk < EXACT_TRUNKS_MAX || trunks.contains(trunk));
-            plans.extend(candidates.find_map(|trunk| Replay::onto(&kept, exact, trunk).into_plan()));
+            let plan = candidates.find_map(|trunk| Replay::onto(&kept, exact, trunk).into_plan());
+            // A search that was cut short may have overlooked the copy of an edit that it should have chosen.
+            plans.extend(plan.filter(|_| !kept.work.is_exhausted()));
         }
         if let Some(plan) = found {
             plans.push(plan);
@@ -141,6 +144,8 @@ struct Kept<'a> {
     without_base: Vec<Dot>,
     /// The deleted versions that an unmerged put requires. Its step must not wait for them.
     deleted: DotSet,
+    /// The work of all proofs, and of the search for proven steps.
+    work: Work,
 }
 
 impl<'a> Kept<'a> {
@@ -156,7 +161,17 @@ impl<'a> Kept<'a> {
         let abandoned = state.requests().filter(|write| state.seen().contains(write.mark.dot()));
         let abandoned = abandoned.map(|write| write.dot).collect();
         let without_base = pasts.iter().flat_map(Past::puts_without_base).collect();
-        Kept { state, pasts, by_lineage, chains, abandoned, without_base, deleted: deleted_merges(state) }
+        let work = Work::new(by_lineage.keys().map(|lineage| lineage.dots.spans().len()).max().unwrap_or(0));
+        Kept {
+            state,
+            pasts,
+            by_lineage,
+            chains,
+            abandoned,
+            without_base,
+            deleted: deleted_merges(state),
+            work,
+        }
     }
 
     fn at(&self, (version, index): Place) -> &'a Ancestor {
@@ -183,7 +198,7 @@ impl<'a> Kept<'a> {
             None => chain(self.pasts, version, self.chains.len()),
         };
         let values = places.iter().map(|place| self.at(*place)).collect();
-        let history = History { values, edits: &self.pasts[version].edits };
+        let history = History { values, edits: &self.pasts[version].edits, work: &self.work };
         if !before.has_value || history.has_only_runs(before, after) {
             return true;
         }
@@ -395,8 +410,16 @@ impl<'a> Replay<'a> {
 
     /// Returns the step that ends at this value of a version's chain, if the result lacks it and the rules allow it.
     fn step_to(&self, version: usize, after: Place) -> Option<Ready> {
-        if self.has(after) {
+        // The other searches go on without a budget, because they provide the guess.
+        let work = (self.rules.accepts == Accepts::Runs).then_some(&self.kept.work);
+        if let Some(work) = work {
+            work.add_comparisons(1);
+        }
+        if work.is_some_and(Work::is_exhausted) || self.has(after) {
             return None;
+        }
+        if let Some(work) = work {
+            work.add_intersection();
         }
         let ancestor = self.kept.at(after);
         let common = ancestor.lineage.intersection(&self.lineage)?;
@@ -405,6 +428,9 @@ impl<'a> Replay<'a> {
         let accepts = self.rules.accepts;
         if is_lost && accepts != Accepts::Resolutions {
             return None;
+        }
+        if let Some(work) = work {
+            work.add_comparisons(self.kept.chains[version].len() + self.rules.resends.len());
         }
         let added = ancestor.lineage.dots.minus(&common.dots);
         let is_one_edit = is_own_edit(ancestor, &added);
@@ -486,4 +512,43 @@ impl<'a> Replay<'a> {
 pub(super) fn is_own_edit(ancestor: &Ancestor, added: &DotSet) -> bool {
     let (Some(dot), Some(edit)) = (ancestor.dot, ancestor.edit) else { return false };
     edit.previous < dot.counter && added.within(&DotSet::single(dot, edit.previous))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::runs::tests::version;
+    use super::*;
+    use crate::model::version::PAST_ENTRIES_MAX;
+    use bytes::Bytes;
+
+    /// Returns whether one of the trunks has proven steps. Actor 1 has written once since the fork point, and actor 2
+    /// keeps its writes from `first` to `last`.
+    fn has_exact_plan(first: u64, last: u64, trunks: &[usize]) -> bool {
+        let mut pasts = [version(&[(1, 2)]), version(&[(1, 1), (2, last)])].map(|own| Past::alone(own, None));
+        for counter in first..last {
+            pasts[1].push(version(&[(1, 1), (2, counter)]), Some((0, Bytes::new())), None);
+        }
+        for past in &mut pasts {
+            past.push(version(&[(1, 1)]), Some((0, Bytes::new())), None);
+        }
+        let (state, resends) = (Siblings::default(), Resends::of(&[], None));
+        let chains = vec![chain(&pasts, 0, pasts.len()), chain(&pasts, 1, pasts.len())];
+        let kept = Kept { chains, ..Kept::of(&state, &pasts) };
+        let rules = Rules { resends: &resends, postponed: &[], joined: &[], accepts: Accepts::Runs };
+        trunks.iter().any(|trunk| Replay::onto(&kept, rules, *trunk).into_plan().is_some())
+    }
+
+    #[test]
+    fn a_full_past_fits_the_budget() {
+        assert!(has_exact_plan(1, PAST_ENTRIES_MAX as u64, &[0]));
+    }
+
+    #[test]
+    fn trunks_share_one_budget() {
+        // Without its first value, no step of actor 2 is proven, so its version must be the trunk.
+        assert!(!has_exact_plan(2, 100, &[0]));
+        assert!(has_exact_plan(2, 100, &[0, 1]));
+        assert!(has_exact_plan(2, PAST_ENTRIES_MAX as u64, &[1]));
+        assert!(!has_exact_plan(2, PAST_ENTRIES_MAX as u64, &[0, 1]));
+    }
 }
