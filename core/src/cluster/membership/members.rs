@@ -8,7 +8,7 @@ use super::{Membership, Peer};
 use crate::base::id::NodeId;
 use crate::base::ring::{PlanVersion, RingNode};
 use crate::model::catalog::Protocol;
-use crate::model::layout::{Admission, Metadata};
+use crate::model::layout::{Admission, Layout, Metadata};
 use crate::protocol::event::Effect;
 use crate::runtime::step::StepContext;
 
@@ -47,7 +47,7 @@ impl Membership {
         for role in layout.members.iter().map(|member| &member.ring) {
             match role.id == own {
                 true => self.datacenter = role.datacenter,
-                false => self.add_peer(ctx, role, layout.admission(role.id)),
+                false => self.add_peer(ctx, role, layout),
             }
         }
         let is_per_member = metadata.catalog.protocol() >= Protocol::V4;
@@ -67,12 +67,13 @@ impl Membership {
         }
     }
 
-    fn add_peer(&mut self, ctx: &mut StepContext, role: &RingNode, admission: Admission) {
-        let node = role.id;
+    fn add_peer(&mut self, ctx: &mut StepContext, role: &RingNode, layout: &Layout) {
+        let (node, admission) = (role.id, layout.admission(role.id));
         // A new member's silence counts from now, not from this node's boot.
         let detector = Detector::since(self.time.local_ms());
         let peer = self.peers.entry(node).or_insert_with(|| Peer { detector, ..Peer::default() });
         peer.datacenter = role.datacenter;
+        peer.awaits_listing = layout.awaits_listing(node);
         (peer.is_invited, peer.is_candidate) =
             (admission == Admission::Invited, admission != Admission::Member);
         if let Some(NonMember { boot_id, protocol, is_linked }) = self.peer.remove(&node) {

@@ -83,12 +83,14 @@ impl Membership {
     }
 
     /// Returns whether a peer's data messages count: the process on the link was verified, runs on the disk
-    /// that this node knows for the member, and was not forgotten (R16).
+    /// that this node knows for the member, and was not forgotten (R16). A lost member's new disk must also be
+    /// listed, because it may serve without knowing of the loss.
     pub(crate) fn may_send_data(&self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get(&node) else { return false };
         let Some(entry) = &peer.entry else { return false };
         peer.verified_boot_id == Some(entry.boot_info.boot_id)
             && self.lost.get(&node) != Some(&entry.boot_info.disk)
+            && !peer.awaits_listing
     }
 
     /// Returns the newest protocol that a peer announced in its handshake.

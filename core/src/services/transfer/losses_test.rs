@@ -1,11 +1,12 @@
 //! Scenario tests of members that are lost during a change. The simulator covers random cases (`--profile losses`).
 
 use super::transfer_test::{KEYS, commit, filled, layout, name, reads_all, stored, until};
+use crate::base::id::DiskId;
 use crate::base::ring::{Datacenter, ReplicationFactor};
 use crate::model::catalog::{Policy, Settings};
 use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase, Remedy};
-use crate::model::request::{Basis, Level};
+use crate::model::request::{Basis, Level, Outcome};
 use crate::protocol::admin::{
     AdminProblem, AdminReply, AdminRequest, ChangeControl, ChangeEffect, Preview, When,
 };
@@ -275,6 +276,20 @@ fn a_lost_member_serves_once_it_is_listed() {
     cluster.run_for(30_000);
     assert_eq!(stored(&cluster, 2), KEYS);
     reads_all(&mut cluster, 2, Level::All);
+}
+
+#[test]
+fn an_unlisted_disk_counts_for_no_write() {
+    let mut cluster = filled(3);
+    // Only n0 learns that n2 has lost an earlier disk.
+    cluster.holds = |_, message| matches!(message, Message::Consensus(_));
+    let mut next = cluster.nodes[0].metadata().layout.clone();
+    next.lose(cluster.id(2), DiskId(1));
+    cluster.decree(0, |decree| decree.layout = Some(next));
+    assert!(cluster.nodes[2].accepts_requests());
+    let outcome = cluster.put(0, Level::All, "unlisted", Basis::Blind);
+    assert!(matches!(outcome, Outcome::Failed(_)), "{outcome:?}");
+    cluster.wrote(0, Level::Quorum, "listed", Basis::Blind);
 }
 
 #[test]
