@@ -4,6 +4,7 @@ use crate::base::id::{ClientTicket, RequestId};
 use crate::base::ring::{Datacenter, ReplicationFactor};
 use crate::model::catalog::{Change, KeyspaceEntry, Policy, Settings};
 use crate::model::layout::Edit;
+use crate::model::presence::MemberState;
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request};
 use crate::model::storage_key;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, When};
@@ -336,6 +337,24 @@ fn downtime_counts_only_while_most_of_the_same_datacenter_is_up() {
         let down_ms = cluster.nodes[0].members(cluster.now)[6].down_ms;
         assert_eq!(down_ms == 0, is_partitioned, "{down_ms}");
     }
+}
+
+#[test]
+fn a_briefly_healed_partition_adds_no_downtime() {
+    let mut cluster = Cluster::in_datacenters(&["eu", "eu", "eu", "eu", "us", "us", "us"].map(datacenter));
+    cluster.run_for(5_000);
+    (4..7).for_each(|node| cluster.isolate(node));
+    cluster.run_for(10_000);
+    // Only two of the three are heard before the next partition.
+    cluster.blocked_links.clear();
+    cluster.isolate(6);
+    cluster.run_for(3_000);
+    for node in [4, 5] {
+        assert_eq!(cluster.nodes[0].state_of(cluster.id(node)), MemberState::Up);
+        cluster.isolate(node);
+    }
+    cluster.run_for(10_000);
+    assert_eq!(cluster.nodes[0].members(cluster.now)[6].down_ms, 0);
 }
 
 #[test]

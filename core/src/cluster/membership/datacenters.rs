@@ -28,10 +28,13 @@ impl Membership {
     /// clients beyond a network partition, so its downtime does not count towards forgetting it (R16).
     ///
     /// Suspect members do not count as up, because the members beyond a partition are not all marked down at once.
+    /// Nor do they all return at once, so a member counts only after it was heard for a whole failure timeout.
     pub(super) fn partitioned_datacenters(&self) -> Vec<Datacenter> {
         let mut margins: BTreeMap<Datacenter, i32> = BTreeMap::new();
         for peer in self.present().filter(|peer| peer.datacenter != self.datacenter) {
-            let is_up = peer.detector.state() == MemberState::Up;
+            // A member stays up for a while after its last heartbeat, which says nothing about the network.
+            let heard_for_ms = peer.up_ms.saturating_sub(peer.detector.silence_ms(self.time.local_ms()));
+            let is_up = peer.detector.state() == MemberState::Up && heard_for_ms >= self.timeout.silence_ms();
             *margins.entry(peer.datacenter).or_default() += if is_up { 1 } else { -1 };
         }
         margins.retain(|_, margin| *margin <= 0 && !mutant!(self, ForgetsAcrossCut));
