@@ -1,5 +1,5 @@
 //! The messages and services of `merganser.v1` (for applications) and `merganser.internal.v1` (between
-//! nodes), generated from this crate's `.proto` files.
+//! nodes), generated from this crate's `.proto` files by `proto/generator`.
 //!
 //! Byte fields use `Bytes`, so that decoding does not copy values. Conversions to and from the types of other
 //! crates belong in `server` and `client`, not here.
@@ -17,15 +17,15 @@ pub mod v1 {
 
     pub use scan_reply::ScanReply;
 
-    tonic::include_proto!("merganser.v1");
+    include!("generated/merganser.v1.rs");
 }
 
 /// The protocol between nodes.
 pub mod internal {
     pub mod v1 {
-        tonic::include_proto!("merganser.internal.v1");
+        include!("generated/merganser.internal.v1.rs");
     }
 }
 
 /// The encoded descriptors of all files, for gRPC reflection.
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");

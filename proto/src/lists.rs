@@ -34,7 +34,7 @@ pub struct Field {
     inner: &'static [Field],
 }
 
-include!(concat!(env!("OUT_DIR"), "/lists.rs"));
+include!("generated/lists.rs");
 
 /// Fails if an encoded `T` has too many entries. It stops reading at the first one beyond the limit.
 pub fn check<T: Lists>(encoded: &[u8]) -> Result<(), Status> {

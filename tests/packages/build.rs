@@ -53,11 +53,11 @@ fn tests_reuse_the_programs_build() {
 }
 
 #[test]
-fn program_compiles_no_benchmarks() {
+fn program_compiles_no_development_tools() {
     let units = units(&["build"]);
     let compiles = |name: &str| units.iter().any(|unit| unit["target"]["name"] == name);
     assert!(compiles("merganser_load"));
-    for name in ["merganser_bench", "plotters"] {
+    for name in ["merganser_bench", "plotters", "protox", "prost_build"] {
         assert!(!compiles(name), "the program depends on {name}");
     }
 }

@@ -1,4 +1,6 @@
 //! Compiles the `.proto` files with protox, so that `protoc` is not needed.
+//!
+//! The program is built from a committed copy of the output, which `tests/generated.rs` checks and rewrites.
 
 use prost::Message;
 use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
@@ -20,9 +22,9 @@ const FILES: &[&str] = &[
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     for file in FILES {
-        println!("cargo:rerun-if-changed={file}");
+        println!("cargo:rerun-if-changed=../{file}");
     }
-    let descriptors = protox::compile(FILES, ["."])?;
+    let descriptors = protox::compile(FILES, [".."])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
     fs::write(out.join("lists.rs"), lists(&DescriptorPool::from_file_descriptor_set(descriptors.clone())?))?;
@@ -63,7 +65,7 @@ fn list_fields(message: &MessageDescriptor) -> String {
             // These are no larger once decoded.
             Kind::Fixed64 => continue,
             _ => {
-                assert!(!is_list, "{}: teach src/lists.rs to count packed numbers", field.full_name());
+                assert!(!is_list, "{}: teach proto/src/lists.rs to count packed numbers", field.full_name());
                 continue;
             }
         };
