@@ -57,7 +57,7 @@ fn program_compiles_no_development_tools() {
     let units = units(&["build"]);
     let compiles = |name: &str| units.iter().any(|unit| unit["target"]["name"] == name);
     assert!(compiles("merganser_load"));
-    for name in ["merganser_bench", "plotters", "protox", "prost_build"] {
+    for name in ["merganser_bench", "plotters", "protox", "prost_build", "automerge"] {
         assert!(!compiles(name), "the program depends on {name}");
     }
 }

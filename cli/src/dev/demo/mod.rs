@@ -17,7 +17,6 @@ use anyhow::bail;
 use merganser_client::{Resolution, proto::node_status::Link};
 use presenter::Presenter;
 use std::{collections::BTreeSet, time::Duration};
-use text::Writer;
 use tokio::time::Instant;
 
 /// How long the nodes may take to detect that a network partition has begun or ended.
@@ -101,8 +100,7 @@ async fn prepare(presenter: &mut Presenter<'_>) -> anyhow::Result<()> {
         .run(&["apply", LISTS, presenter.key(), r#"{"add":["milk","bread"]}"#, "--write", "ALL"])
         .await?;
     presenter.run(&["apply", VISITS, presenter.key(), "+10", "--write", "ALL"]).await?;
-    let note = text::document("Our trip\n")?;
-    presenter.put_file(NOTES, "note.automerge", &note, &["--write", "ALL"]).await
+    presenter.put_file(NOTES, "note.automerge", text::NOTE, &["--write", "ALL"]).await
 }
 
 /// Waits until every node has compiled the plugins. Until then, values are stored without validation.
@@ -138,7 +136,7 @@ async fn partition_and_write(presenter: &mut Presenter<'_>) -> anyhow::Result<()
     presenter.run(&["put", CARTS, presenter.key(), r#"{"milk":1}"#, "--read-first", "--node", &here]).await?;
     presenter.run(&["apply", LISTS, presenter.key(), r#"{"add":"tea"}"#, "--node", &here]).await?;
     presenter.run(&["apply", VISITS, presenter.key(), "+5", "--node", &here]).await?;
-    edit(presenter, "ada", &here, |writer| writer.append("Ada: by train!\n")).await?;
+    edit(presenter, "ada", &here, text::ADA).await?;
 
     presenter.say(&format!("Ben is on the other side, at node {}, and sees none of her writes:", right[0]));
     presenter
@@ -148,7 +146,7 @@ async fn partition_and_write(presenter: &mut Presenter<'_>) -> anyhow::Result<()
     presenter.run(&["put", CARTS, presenter.key(), cart, "--read-first", "--node", &there]).await?;
     presenter.run(&["apply", LISTS, presenter.key(), r#"{"remove":"bread"}"#, "--node", &there]).await?;
     presenter.run(&["apply", VISITS, presenter.key(), "+3", "--node", &there]).await?;
-    edit(presenter, "ben", &there, |writer| writer.replace("Our trip", "Our trip to the lakes")).await?;
+    edit(presenter, "ben", &there, text::BEN).await?;
     Ok(())
 }
 
@@ -251,17 +249,10 @@ fn line(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).trim_end().replace('\n', " / ")
 }
 
-/// Simulates one person's edit: fetches the document, changes it, and puts the changes.
-async fn edit(
-    presenter: &mut Presenter<'_>,
-    who: &str,
-    address: &str,
-    change: impl FnOnce(&mut Writer) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let document = presenter.get_file(NOTES, &format!("{who}.automerge"), &["--node", address]).await?;
-    let mut writer = Writer::open(&document)?;
-    change(&mut writer)?;
-    presenter.put_file(NOTES, &format!("{who}.changes"), &writer.changes(), &["--node", address]).await
+/// Simulates one person's edit: fetches the document, and puts the recorded changes.
+async fn edit(presenter: &mut Presenter<'_>, who: &str, address: &str, changes: &[u8]) -> anyhow::Result<()> {
+    presenter.get_file(NOTES, &format!("{who}.automerge"), &["--node", address]).await?;
+    presenter.put_file(NOTES, &format!("{who}.changes"), changes, &["--node", address]).await
 }
 
 /// Waits until each node is connected to exactly those peers for which `joined` returns true.

@@ -177,19 +177,13 @@ impl<'a> Presenter<'a> {
         Ok(())
     }
 
-    /// Runs `get`, writes the value to a file, and returns the value.
-    pub(super) async fn get_file(
-        &self,
-        keyspace: &str,
-        file: &str,
-        options: &[&str],
-    ) -> anyhow::Result<Vec<u8>> {
+    /// Runs `get`, and writes the value to a file.
+    pub(super) async fn get_file(&self, keyspace: &str, file: &str, options: &[&str]) -> anyhow::Result<()> {
         let arguments = [&["get", keyspace, self.key()], options].concat();
         self.command(&format!("{} > {file}", command_line(&arguments)));
         let output = self.output(&arguments).await?;
         succeeded(&output, &arguments)?;
-        fs::write(self.file(file), &output.stdout).with_context(|| format!("failed to write {file}"))?;
-        Ok(output.stdout)
+        fs::write(self.file(file), &output.stdout).with_context(|| format!("failed to write {file}"))
     }
 
     /// Writes `value` to a file, and runs `put` with that file.

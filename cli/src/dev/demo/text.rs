@@ -1,85 +1,55 @@
-//! Edits a text document with Automerge for the demo, as an application would.
+//! The demo's Automerge document and two concurrent edits of it.
 //!
-//! A [`Writer`] loads a document and returns only its own changes, which is all that a put needs to send.
+//! They are recorded, so that the program does not need the Automerge library. The test below makes them as an
+//! application would, and rewrites the files with `MERGANSER_BLESS=1`.
 
-use anyhow::{Context as _, bail};
-use automerge::{AutoCommit, ChangeHash, ObjId, ObjType, ROOT, ReadDoc as _, transaction::Transactable as _};
-
-/// The document's field that holds the text.
-const FIELD: &str = "text";
-
-/// Creates a document with this text, and returns its bytes.
-pub(super) fn document(text: &str) -> anyhow::Result<Vec<u8>> {
-    let mut document = AutoCommit::new();
-    let id = document.put_object(ROOT, FIELD, ObjType::Text)?;
-    document.splice_text(&id, 0, 0, text)?;
-    Ok(document.save())
-}
-
-/// One person's editing session on a document.
-#[derive(Debug)]
-pub(super) struct Writer {
-    document: AutoCommit,
-    opened: Vec<ChangeHash>,
-}
-
-impl Writer {
-    /// Loads a saved document.
-    pub(super) fn open(bytes: &[u8]) -> anyhow::Result<Writer> {
-        let mut document = AutoCommit::load(bytes)?;
-        let opened = document.get_heads();
-        Ok(Writer { document, opened })
-    }
-
-    /// Appends to the text.
-    pub(super) fn append(&mut self, text: &str) -> anyhow::Result<()> {
-        let id = self.text()?;
-        let end = self.document.length(&id);
-        Ok(self.document.splice_text(&id, end, 0, text)?)
-    }
-
-    /// Replaces the first occurrence of `old` with `new`.
-    pub(super) fn replace(&mut self, old: &str, new: &str) -> anyhow::Result<()> {
-        let id = self.text()?;
-        let text = self.document.text(&id)?;
-        let at = text.find(old).with_context(|| format!("the text does not contain {old:?}"))?;
-        let (position, length) = (text[..at].chars().count(), old.chars().count());
-        Ok(self.document.splice_text(&id, position, length as isize, new)?)
-    }
-
-    /// Returns the changes made since the document was opened.
-    pub(super) fn changes(&mut self) -> Vec<u8> {
-        self.document.save_after(&self.opened)
-    }
-
-    fn text(&self) -> anyhow::Result<ObjId> {
-        match self.document.get(ROOT, FIELD)? {
-            Some((_, id)) => Ok(id),
-            None => bail!("the document has no field {FIELD:?}"),
-        }
-    }
-}
+/// A document with a title.
+pub(super) const NOTE: &[u8] = include_bytes!("recorded/note.automerge");
+/// Ada's changes to [`NOTE`], which append a line.
+pub(super) const ADA: &[u8] = include_bytes!("recorded/ada.changes");
+/// Ben's changes to [`NOTE`], which extend the title.
+pub(super) const BEN: &[u8] = include_bytes!("recorded/ben.changes");
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use automerge::{ActorId, AutoCommit, ObjType, ROOT, ReadDoc as _, transaction::Transactable as _};
+    use std::{env, fs, path::Path};
 
-    #[test]
-    fn edits_of_two_people_meet_in_one_text() {
-        let shared = document("Our trip\n").unwrap();
-        let (mut ada, mut ben) = (Writer::open(&shared).unwrap(), Writer::open(&shared).unwrap());
-        ada.append("Ada: by train!\n").unwrap();
-        ben.replace("trip", "trip to the lakes").unwrap();
-        let whole = [shared, ben.changes(), ada.changes()].concat();
-        let merged = Writer::open(&whole).unwrap();
-        let text = merged.document.text(merged.text().unwrap()).unwrap();
-        assert_eq!(text, "Our trip to the lakes\nAda: by train!\n");
+    const TITLE: &str = "Our trip";
+
+    /// Returns a fixed actor id. The default is random, and would change the bytes in every run.
+    fn actor(number: u8) -> ActorId {
+        ActorId::from(vec![number; 16])
     }
 
     #[test]
-    fn what_is_no_document_or_has_no_text_is_refused() {
-        assert!(Writer::open(b"nonsense").is_err());
-        let mut empty = Writer::open(&AutoCommit::new().save()).unwrap();
-        assert!(empty.append("x").is_err());
+    fn recordings_are_current() {
+        let mut document = AutoCommit::new().with_actor(actor(1));
+        let text = document.put_object(ROOT, "text", ObjType::Text).unwrap();
+        document.splice_text(&text, 0, 0, &format!("{TITLE}\n")).unwrap();
+        let note = document.save();
+        let insert = |author: ActorId, position: usize, words: &str| {
+            let mut copy = AutoCommit::load(&note).unwrap().with_actor(author);
+            let opened = copy.get_heads();
+            copy.splice_text(&text, position, 0, words).unwrap();
+            copy.save_after(&opened)
+        };
+        let ada = insert(actor(2), document.length(&text), "Ada: by train!\n");
+        let ben = insert(actor(3), TITLE.len(), " to the lakes");
+
+        let merged = AutoCommit::load(&[note.as_slice(), &ben, &ada].concat()).unwrap();
+        assert_eq!(merged.text(&text).unwrap(), "Our trip to the lakes\nAda: by train!\n");
+
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dev/demo/recorded");
+        for (name, recorded, expected) in
+            [("note.automerge", NOTE, note), ("ada.changes", ADA, ada), ("ben.changes", BEN, ben)]
+        {
+            if env::var_os("MERGANSER_BLESS").is_some() {
+                fs::write(directory.join(name), expected).unwrap();
+            } else {
+                assert!(recorded == expected, "{name} is out of date; run this test with MERGANSER_BLESS=1");
+            }
+        }
     }
 }
