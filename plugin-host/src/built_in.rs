@@ -126,7 +126,7 @@ impl Convention {
     }
 }
 
-macro_rules! artifact_of_7e2c27e {
+macro_rules! artifact_of_0_1_0 {
     ($name:literal, $world:ident) => {{
         let wasm = include_bytes!(concat!("../../plugins/artifacts/7e2c27e/", $name, ".wasm")).as_slice();
         BuiltIn::new($name, World::$world, wasm, ANY)
@@ -134,15 +134,16 @@ macro_rules! artifact_of_7e2c27e {
 }
 
 /// Returns the plugins that release 0.1.0 shipped. Keyspaces created by that release keep using them,
-/// because only they can read the stored states.
-pub fn built_in_of_7e2c27e() -> [BuiltIn; 6] {
+/// because only they can read the stored states. Their directory is named after the commit of that release,
+/// as are their stored names.
+pub fn built_in_of_0_1_0() -> [BuiltIn; 6] {
     [
-        artifact_of_7e2c27e!("automerge", ReplicatedType),
-        artifact_of_7e2c27e!("lww", Resolver),
-        artifact_of_7e2c27e!("lww-map", ReplicatedType),
-        artifact_of_7e2c27e!("mv-register", Resolver),
-        artifact_of_7e2c27e!("or-set", ReplicatedType),
-        artifact_of_7e2c27e!("pn-counter", ReplicatedType),
+        artifact_of_0_1_0!("automerge", ReplicatedType),
+        artifact_of_0_1_0!("lww", Resolver),
+        artifact_of_0_1_0!("lww-map", ReplicatedType),
+        artifact_of_0_1_0!("mv-register", Resolver),
+        artifact_of_0_1_0!("or-set", ReplicatedType),
+        artifact_of_0_1_0!("pn-counter", ReplicatedType),
     ]
 }
 

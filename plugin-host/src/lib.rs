@@ -42,7 +42,7 @@ mod sandbox;
 mod text;
 
 pub use breaker::{Breaker, BreakerOptions, Change, Permit};
-pub use built_in::{BuiltIn, TEMPLATE_CART, built_in, built_in_of_7e2c27e};
+pub use built_in::{BuiltIn, TEMPLATE_CART, built_in, built_in_of_0_1_0};
 pub use call::{
     Answer, Attempt, Base, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Span, Stats,
 };

@@ -3,7 +3,7 @@
 //! describes the files.
 
 use bytes::Bytes;
-use merganser_plugin_host::{Answer, Call, Failure, KeyInfo, RejectionKind, Stats, built_in_of_7e2c27e};
+use merganser_plugin_host::{Answer, Call, Failure, KeyInfo, RejectionKind, Stats, built_in_of_0_1_0};
 
 use crate::built_ins::{HOST, operation, plugin};
 
@@ -198,7 +198,7 @@ fn a_brief_call_gives_up_without_a_failure() {
 #[test]
 #[ignore = "long: compiles the Automerge plugin"]
 fn states_of_released_modules_give_equal_answers() {
-    let first = built_in_of_7e2c27e().into_iter().find(|plugin| plugin.name == "automerge").unwrap();
+    let first = built_in_of_0_1_0().into_iter().find(|plugin| plugin.name == "automerge").unwrap();
     for released in [HOST.load(first.wasm).unwrap().hash, plugin("automerge-0.1.2")] {
         let (key, call) = (KeyInfo::default, |call| value(HOST.call(&released, call).0));
         let applied = |state, body| {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use merganser_plugin_host::{
-    Answer, Call, KeyInfo, Operation, PluginHash, RejectionKind, Span, built_in_of_7e2c27e, laws,
+    Answer, Call, KeyInfo, Operation, PluginHash, RejectionKind, Span, built_in_of_0_1_0, laws,
 };
 
 use crate::built_ins::{HOST, operation, plugin};
@@ -51,7 +51,7 @@ pub(crate) fn query(state: &Bytes, path: &str) -> Call {
 }
 
 fn first_release(name: &str) -> PluginHash {
-    let released = built_in_of_7e2c27e().into_iter().find(|it| it.name == name).expect(name);
+    let released = built_in_of_0_1_0().into_iter().find(|it| it.name == name).expect(name);
     HOST.load(released.wasm).expect(name).hash
 }
 

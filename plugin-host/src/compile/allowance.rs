@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::{built_in, built_in_of_7e2c27e};
+use crate::{built_in, built_in_of_0_1_0};
 
 const MIB: u64 = 1 << 20;
 
@@ -45,7 +45,7 @@ impl Allowance {
 
 /// Returns whether this module is built into this release or release 0.1.0.
 pub(super) fn is_built_in(wasm: &[u8]) -> bool {
-    built_in().iter().chain(&built_in_of_7e2c27e()).any(|plugin| plugin.wasm == wasm)
+    built_in().iter().chain(&built_in_of_0_1_0()).any(|plugin| plugin.wasm == wasm)
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ pub(crate) fn run(config: &Config, db: &Db, renewed: &Identity) -> Result<(), Er
     }
     tracing::info!(from = "0.1.0", "migrating");
     mark_leaves(db, &migration)?;
-    let built_in = merganser_plugin_host::built_in_of_7e2c27e().iter().map(as_pushed).collect();
+    let built_in = merganser_plugin_host::built_in_of_0_1_0().iter().map(as_pushed).collect();
     let mut ops = migration.finish(&members, renewed.disk, built_in);
     // An old identity record triggers the migration, so it must be replaced in the same batch.
     ops.push(renewed.op(false));
