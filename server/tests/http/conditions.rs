@@ -82,6 +82,20 @@ async fn conditions_without_a_value() {
 }
 
 #[tokio::test]
+async fn foreign_tag_hides_no_other_refusal() {
+    let (_cluster, http) = node("siblings").await;
+    for tag in [r#"W/"x""#, r#""""#, r#""00""#] {
+        let headers = [(MATCH, tag), ("content-type", "application/json-patch+json")];
+        for method in ["PUT", "PATCH"] {
+            http.send(method, "/v1/keyspaces/unknown/keys/a", &headers, "{}").await.is(404);
+        }
+        http.send("PATCH", &key("a"), &headers, "{}").await.is(400);
+        http.send("PATCH", &key("a"), &[(MATCH, tag)], "{}").await.is(415);
+        http.send("PUT", &key("a"), &headers, "{}").await.refused(412, "changed");
+    }
+}
+
+#[tokio::test]
 async fn retry_of_a_conditional_put_writes_nothing() {
     let (_cluster, http) = node("siblings").await;
     let path = key("a");

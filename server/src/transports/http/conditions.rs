@@ -18,6 +18,8 @@ const TAGS_MAX: usize = 16;
 /// How often a key is read for one write, if other writes keep changing it in between.
 const READS_MAX: usize = 8;
 const RETRY_AFTER_MS: u32 = 100;
+/// Too short to be the context of any key.
+const INVALID_CONTEXT: &[u8] = &[0];
 
 pub(super) const IF_MATCH: &Param = &header(
     "If-Match",
@@ -35,7 +37,7 @@ pub(super) const IF_NONE_MATCH: &Param = &header(
 /// The value of one of the two headers.
 enum Tags {
     Any,
-    /// Tags that cannot be contexts match nothing, and are left out.
+    /// Tags that cannot be contexts match nothing, and are left out. The list is never empty.
     Contexts(Vec<Bytes>),
 }
 
@@ -73,6 +75,10 @@ impl Tags {
                 _ if text == tag || text.contains(&b'"') => return None,
                 _ => {}
             }
+        }
+        if contexts.is_empty() {
+            // A write must still reach the service, whose other refusals precede 412 (RFC 9110, section 13.2.1).
+            contexts.push(Bytes::from_static(INVALID_CONTEXT));
         }
         Some(Tags::Contexts(contexts))
     }
