@@ -8,13 +8,13 @@ use crate::wan::Wan;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use merganser_client::{Client, Tls, proto as v1};
+use merganser_launcher::{Port, Process, serve_command};
 use merganser_load::{keyspace::create_keyspace, metrics::sum, point::Policy};
-use merganser_ports::Port;
 use serde_json::{Value, json};
 use std::{
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 use tempfile::TempDir;
@@ -27,8 +27,6 @@ const DATACENTERS: [&str; 2] = ["eu", "us"];
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// On a busy machine, the nodes need minutes to compile Automerge.
 pub(crate) const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Names a directory through which nodes share compiled built-in plugins. Earlier releases ignore it.
-const SHARED_PLUGIN_CACHE: &str = "MERGANSER_SHARED_PLUGIN_CACHE";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The `statfs` type of tmpfs, where a sync costs nothing.
 const TMPFS_MAGIC: i64 = 0x0102_1994;
@@ -58,7 +56,6 @@ impl ClusterOptions {
 
 /// A running cluster.
 pub(crate) struct Cluster {
-    binary: PathBuf,
     nodes: Vec<Node>,
     pub(crate) client: Client,
     /// The clients' TLS credentials, or `None` for plaintext.
@@ -104,39 +101,9 @@ fn address(port: u16) -> String {
 
 struct Node {
     address: String,
-    config: PathBuf,
-    log: PathBuf,
-    child: Child,
-}
-
-impl Node {
-    fn start(binary: &Path, config: PathBuf, address: String) -> Result<Node> {
-        let log = config.with_file_name("log");
-        let output = File::options().create(true).append(true).open(&log)?;
-        let mut command = Command::new(binary);
-        // A debug build would not compile ahead of use without this variable.
-        if !cfg!(debug_assertions) && std::env::var_os(SHARED_PLUGIN_CACHE).is_none() {
-            let node_dir = config.parent().context("a configuration is in its node's directory")?;
-            command.env(SHARED_PLUGIN_CACHE, node_dir.with_file_name("plugins-native"));
-        }
-        let child = command
-            .arg("serve")
-            .arg("--config")
-            .arg(&config)
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .spawn()
-            .with_context(|| format!("failed to start {}", binary.display()))?;
-        Ok(Node { address, config, log, child })
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+    data: PathBuf,
+    command: Command,
+    process: Process,
 }
 
 impl Cluster {
@@ -180,8 +147,7 @@ impl Cluster {
         for policy in [Policy::Siblings, Policy::Lww] {
             create_keyspace(&client, policy, v1::KeyspaceSettings::default()).await?;
         }
-        let cluster =
-            Cluster { binary: binary.to_owned(), nodes, client, tls, _ports: ports, _temp_dir: root };
+        let cluster = Cluster { nodes, client, tls, _ports: ports, _temp_dir: root };
         // Compilation would compete with the measurement. Earlier releases lack the metric, so their sum is 0.
         let deadline = Instant::now() + COMPILE_TIMEOUT;
         while sum(&cluster.metrics().await?, "plugins_pending") > 0.0 {
@@ -195,17 +161,13 @@ impl Cluster {
 
     /// Kills a node with SIGKILL.
     pub(crate) fn kill(&mut self, index: usize) -> Result<()> {
-        let child = &mut self.nodes[index].child;
-        child.kill()?;
-        child.wait()?;
-        Ok(())
+        Ok(self.nodes[index].process.kill_blocking()?)
     }
 
     /// Restarts a killed node with its existing data.
     pub(crate) fn restart(&mut self, index: usize) -> Result<()> {
-        let Node { config, address, .. } = &self.nodes[index];
-        self.nodes[index] = Node::start(&self.binary, config.clone(), address.clone())?;
-        Ok(())
+        let node = &mut self.nodes[index];
+        node.process.start(&mut node.command)
     }
 
     /// Returns each node's client address.
@@ -213,9 +175,9 @@ impl Cluster {
         self.nodes.iter().map(|node| node.address.clone()).collect()
     }
 
-    /// Returns each node's process id.
+    /// Returns each node's process id, or 0 for a killed node.
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.nodes.iter().map(|node| node.child.id()).collect()
+        self.nodes.iter().map(|node| node.process.pid().unwrap_or_default()).collect()
     }
 
     /// Returns the index of the key's first primary, which receives the requests for that key.
@@ -242,7 +204,7 @@ impl Cluster {
     fn file_bytes(&self, is_counted: impl Fn(&str) -> bool) -> Result<u64> {
         let mut bytes = 0;
         for node in &self.nodes {
-            for file in fs::read_dir(node.config.with_file_name("data"))?.flatten() {
+            for file in fs::read_dir(&node.data)?.flatten() {
                 let name = file.file_name().to_string_lossy().into_owned();
                 if is_counted(&name) {
                     // A compaction may have removed the file meanwhile.
@@ -304,9 +266,11 @@ fn start_node(
     tls: bool,
 ) -> Result<Node> {
     let name = own.name;
+    let dir = root.join(name);
+    let data = dir.join("data");
     let mut config = json!({
         "node": { "name": name },
-        "storage": { "dir": root.join(name).join("data") },
+        "storage": { "dir": data },
         "log": { "level": "warn" },
         "cluster": {
             "name": CLUSTER,
@@ -320,11 +284,13 @@ fn start_node(
     if tls {
         config["tls"] = json!({ "dir": root.join("certs/nodes").join(name) });
     }
-    let root = root.join(name);
-    fs::create_dir(&root)?;
-    let file = root.join("node.toml");
+    fs::create_dir(&dir)?;
+    let file = dir.join("node.toml");
     fs::write(&file, toml::to_string(&config)?)?;
-    Node::start(binary, file, address(own.client_port))
+    let mut command = serve_command(binary, &file, &root.join("plugins-native"));
+    let mut process = Process::new(dir);
+    process.start(&mut command)?;
+    Ok(Node { address: address(own.client_port), data, command, process })
 }
 
 /// Waits until all nodes are serving and connected to each other, and returns a client.
@@ -333,8 +299,8 @@ async fn wait_until_ready(nodes: &mut [Node], tls: Option<&Tls>) -> Result<Clien
     let deadline = Instant::now() + READY_WITHIN;
     loop {
         for node in nodes.iter_mut() {
-            if let Some(status) = node.child.try_wait()? {
-                let said = fs::read_to_string(&node.log).unwrap_or_default();
+            if let Some(status) = node.process.take_exit()? {
+                let said = fs::read_to_string(node.process.log()).unwrap_or_default();
                 bail!("a node exited during startup ({status}); its log:\n{said}");
             }
         }

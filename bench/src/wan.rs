@@ -4,38 +4,20 @@
 //! The proxies have their own thread, so that they do not delay the load generator.
 
 use anyhow::Result;
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use merganser_launcher::{Link, Route, Traffic};
+use std::{cell::RefCell, net::Ipv4Addr, time::Duration};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, tcp},
     runtime::{Builder, Handle},
-    sync::{mpsc, oneshot, watch},
-    time::Instant,
+    sync::oneshot,
 };
-
-const BUFFER_BYTES: usize = 64 << 10;
-/// The maximum number of reads that are in transit in one direction of a connection.
-const IN_TRANSIT_MAX: usize = 1024;
 
 /// The network between the datacenters. Dropping it closes all connections.
 pub(crate) struct Wan {
-    shared: Arc<Shared>,
+    route: Route,
+    links: RefCell<Vec<Link>>,
     runtime: Handle,
     /// Ends the proxies' thread when dropped.
     _stop: oneshot::Sender<()>,
-}
-
-struct Shared {
-    one_way: Duration,
-    bytes: AtomicU64,
-    is_partitioned: watch::Sender<bool>,
 }
 
 impl Wan {
@@ -43,87 +25,37 @@ impl Wan {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
         std::thread::spawn(move || runtime.block_on(stopped));
-        let shared = Shared {
-            one_way: round_trip / 2,
-            bytes: AtomicU64::new(0),
-            is_partitioned: watch::Sender::new(false),
-        };
-        Ok(Wan { shared: Arc::new(shared), runtime: handle, _stop: stop })
+        Ok(Wan { route: Route::new(round_trip), links: RefCell::default(), runtime: handle, _stop: stop })
     }
 
     /// Returns a port at which other datacenters reach the local port `target`.
     pub(crate) fn forward(&self, target: u16) -> Result<u16> {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
-        listener.set_nonblocking(true)?;
-        let (port, shared) = (listener.local_addr()?.port(), Arc::clone(&self.shared));
         let _inside = self.runtime.enter();
-        let listener = TcpListener::from_std(listener)?;
-        tokio::spawn(async move {
-            while let Ok((dialled, _)) = listener.accept().await {
-                if !*shared.is_partitioned.borrow() {
-                    tokio::spawn(proxy(dialled, target, Arc::clone(&shared)));
-                }
-            }
-        });
+        let crossing = Some((self.route.clone(), self.route.clone()));
+        let link = Link::open((Ipv4Addr::LOCALHOST, target).into(), crossing)?;
+        let port = link.address().port();
+        self.links.borrow_mut().push(link);
         Ok(port)
     }
 
-    /// Starts or ends a network partition. Open connections go silent and are closed when it ends; new ones are
-    /// closed at once.
+    /// Starts or ends a network partition.
     pub(crate) fn set_partitioned(&self, is_partitioned: bool) {
-        self.shared.is_partitioned.send_replace(is_partitioned);
+        for link in self.links.borrow().iter() {
+            link.set(if is_partitioned { Traffic::Lost } else { Traffic::Flows });
+        }
     }
 
     /// Returns the bytes of TCP payload that have crossed, in both directions together.
     pub(crate) fn bytes(&self) -> u64 {
-        self.shared.bytes.load(Ordering::Relaxed)
+        self.route.delivered_bytes()
     }
-}
-
-async fn proxy(mut dialled: TcpStream, target: u16, shared: Arc<Shared>) -> io::Result<()> {
-    let mut onward = TcpStream::connect(("127.0.0.1", target)).await?;
-    dialled.set_nodelay(true)?;
-    onward.set_nodelay(true)?;
-    let ((from_dialled, to_dialled), (from_onward, to_onward)) = (dialled.split(), onward.split());
-    let both = async {
-        tokio::try_join!(pump(from_dialled, to_onward, &shared), pump(from_onward, to_dialled, &shared))
-    };
-    let mut partition = shared.is_partitioned.subscribe();
-    tokio::select! {
-        ended = both => return ended.map(drop),
-        _ = partition.wait_for(|is_partitioned| *is_partitioned) => {}
-    }
-    let _ = partition.wait_for(|is_partitioned| !is_partitioned).await;
-    Ok(())
-}
-
-/// Copies one direction of a connection, and delays each read by the one-way time.
-async fn pump(mut from: tcp::ReadHalf<'_>, mut to: tcp::WriteHalf<'_>, shared: &Shared) -> io::Result<()> {
-    let (departures, mut arrivals) = mpsc::channel(IN_TRANSIT_MAX);
-    let read = async move {
-        let mut buffer = vec![0; BUFFER_BYTES];
-        loop {
-            let count = from.read(&mut buffer).await?;
-            let due = Instant::now() + shared.one_way;
-            if count == 0 || departures.send((due, buffer[..count].to_vec())).await.is_err() {
-                return io::Result::Ok(());
-            }
-        }
-    };
-    let write = async {
-        while let Some((due, bytes)) = arrivals.recv().await {
-            tokio::time::sleep_until(due).await;
-            shared.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-            to.write_all(&bytes).await?;
-        }
-        to.shutdown().await
-    };
-    tokio::try_join!(read, write).map(drop)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
 
     async fn echoes(stream: &mut TcpStream) -> bool {
         stream.write_all(b"ping").await.is_ok() && stream.read_exact(&mut [0; 4]).await.is_ok()

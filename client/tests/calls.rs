@@ -172,7 +172,7 @@ async fn two_writes_have_two_request_ids() {
 async fn a_primary_that_refuses_connections_is_passed_over() {
     let [live, unlisted] = nodes(["live", "told"]).await;
     // The topology lists an address at which nothing listens.
-    let nowhere = merganser_ports::Port::any().unwrap().leak().to_string();
+    let nowhere = merganser_launcher::Port::any().unwrap().leak().to_string();
     live.set_topology(topology([("dead", nowhere), ("live", live.address.clone())].into_iter()));
     let client = client(std::slice::from_ref(&live)).await;
     let carts = client.keyspace("carts");
@@ -423,7 +423,7 @@ async fn a_module_is_uploaded_whole_and_tells_how_far_it_is() {
 
 #[tokio::test]
 async fn nobody_at_the_address_is_an_error_that_says_so() {
-    let nowhere = merganser_ports::Port::any().unwrap().leak().to_string();
+    let nowhere = merganser_launcher::Port::any().unwrap().leak().to_string();
     let client = Client::builder().attempts_max(2).connect([nowhere.clone()]).await;
     let error = client.unwrap_err();
     assert_eq!(error.code(), "unavailable");

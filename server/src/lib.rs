@@ -38,7 +38,6 @@ pub use cluster::addresses::forget_addresses;
 pub use net::invitations::{InviteToken, NotRedeemed};
 pub use net::tls::{Holder, Identity};
 pub use node::resolve::COMPILE_COMMAND;
-pub use node::resolve::precompile::SHARED_PLUGIN_CACHE;
 pub use observability::metrics::alerts::{Alert, METRIC_GUIDES, MetricGuide};
 pub use run::{Running, run_within, serve, start};
 pub use services::doctor::backlogs::{NodeSample, examine_backlogs};

@@ -1,6 +1,6 @@
 //! A test cluster: addresses, configurations, channels, and helpers that wait without sleeping.
 
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use merganser_proto::v1::cluster_client::ClusterClient;
 use merganser_proto::v1::keyspaces_client::KeyspacesClient;
 use merganser_proto::v1::kv_client::KvClient;

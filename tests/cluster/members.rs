@@ -5,7 +5,7 @@ use anyhow::ensure;
 use merganser_client::proto::{Edit, edit::Change, edit::Plain};
 use merganser_client::{Admin, Client, Keyspace};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use serde_json::Value;
 use std::cell::Cell;
 use std::path::Path;

@@ -4,7 +4,7 @@
 //! Most tests use `merganser dev` instead.
 
 use crate::{executable, text};
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use tokio::process::{Child, Command};

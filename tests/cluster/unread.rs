@@ -4,7 +4,7 @@
 use crate::{eventually, executable};
 use merganser_client::Client;
 use merganser_client::proto::KeyspaceSettings;
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use std::fs::OpenOptions;
 use std::process::Stdio;
 use tokio::process::Command;

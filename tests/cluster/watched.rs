@@ -7,7 +7,7 @@
 use crate::{eventually, executable};
 use anyhow::{Context as _, ensure};
 use merganser_examples::local::LocalCluster;
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use serde_json::Value;
 use std::{collections::BTreeSet, io::Write as _, path::Path, process::Stdio};
 use tokio::{

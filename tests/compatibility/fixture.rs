@@ -1,11 +1,11 @@
 //! Runs nodes of this build on the data directories that `record-data.sh` has saved.
 
 use crate::release::{program, releases_dir};
-use merganser_ports::Port;
+use merganser_launcher::{Port, Process};
 use serde_json::Value;
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command, Output};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant, SystemTime};
 
 pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
@@ -21,10 +21,11 @@ const VARYING: [&str; 6] = ["acks", "context", "ready", "waiting", "warnings", "
 
 /// An unpacked fixture, and the nodes that run on it.
 pub(crate) struct Cluster {
+    /// Declared first, so that the nodes are killed before their files are removed.
+    nodes: Vec<Process>,
     pub(crate) dir: tempfile::TempDir,
     /// For each node: the client, peer and admin port.
     ports: Vec<[u16; 3]>,
-    nodes: Vec<Child>,
     clock_offset_ms: i64,
 }
 
@@ -35,7 +36,11 @@ impl Cluster {
         let archive = File::open(releases_dir().join(release).join(fixture)).unwrap();
         tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(dir.path()).unwrap();
         let ports = NODES.map(|_| std::array::from_fn(|_| Port::any().unwrap().leak().port())).to_vec();
+        let mut nodes = Vec::new();
         for node in NODES {
+            let process_dir = dir.path().join(format!("{node}.process"));
+            fs::create_dir(&process_dir).unwrap();
+            nodes.push(Process::new(process_dir));
             let path = dir.path().join(format!("{node}.toml"));
             let mut config = fs::read_to_string(&path).unwrap();
             for (recorded, [client, peer, _]) in (RECORDED_PORT..).zip(&ports) {
@@ -44,7 +49,7 @@ impl Cluster {
             }
             fs::write(path, config).unwrap();
         }
-        Cluster { dir, ports, nodes: Vec::new(), clock_offset_ms: 0 }
+        Cluster { dir, ports, nodes, clock_offset_ms: 0 }
     }
 
     /// Lets the nodes' clocks continue from the end of the recording, because a conflict log expires.
@@ -75,20 +80,19 @@ impl Cluster {
     }
 
     pub(crate) fn log(&self, node: usize) -> PathBuf {
-        self.dir.path().join(format!("{}.log", NODES[node]))
+        self.nodes[node].log()
     }
 
     pub(crate) fn start(&mut self) {
         for node in 0..NODES.len() {
-            let log = File::options().create(true).append(true).open(self.log(node)).unwrap();
-            self.nodes.push(self.serve(node).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+            let mut command = self.serve(node);
+            self.nodes[node].start(&mut command).unwrap();
         }
     }
 
     pub(crate) fn kill(&mut self) {
-        for mut node in self.nodes.drain(..) {
-            // A node that has ended by itself cannot be killed.
-            let _ = node.kill().and_then(|()| node.wait());
+        for node in &mut self.nodes {
+            node.kill_blocking().unwrap();
         }
     }
 
@@ -129,7 +133,7 @@ impl Cluster {
             if serde_json::from_slice(&output.stdout).is_ok_and(|answer| holds(&answer)) {
                 return;
             }
-            let ended = self.nodes.iter_mut().position(|node| node.try_wait().unwrap().is_some());
+            let ended = self.nodes.iter_mut().position(|node| node.peek_exit().unwrap().is_some());
             if ended.is_some() || Instant::now() > deadline {
                 let log = fs::read_to_string(self.log(ended.unwrap_or(node))).unwrap();
                 panic!("{arguments} at {}: expected {expected}, got {output:?}\n{log}", NODES[node]);
@@ -169,12 +173,6 @@ impl Cluster {
             siblings.map(|sibling| sibling["value"]["data"].as_str().unwrap().to_owned()).collect();
         values.sort();
         values
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{

@@ -7,7 +7,7 @@
 use crate::installed::{merganser, succeeds};
 use crate::{eventually, file};
 use anyhow::{Context as _, ensure};
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use serde_json::Value;
 use std::fs;
 use std::io::Write as _;

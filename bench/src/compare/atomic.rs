@@ -25,13 +25,16 @@ pub(crate) async fn run(settings: Settings) -> Result<()> {
     let mut cluster = Cluster::start(&cluster::binary()?, &settings.dir, json!({}), false).await?;
     let atomic = connection::keyspace(&cluster, "atomic").await?;
     let dir = tempfile::tempdir_in(&settings.dir)?;
-    let reserved = merganser_ports::Port::several(2 * NODES)?;
+    let reserved = merganser_launcher::Port::several(2 * NODES)?;
     let ports: Vec<u16> = reserved.iter().map(|port| port.number()).collect();
 
-    let (mut servers, mut members) = etcd::start(dir.path(), &ports, NODES).await?;
+    let (servers, mut members) = etcd::start(dir.path(), &ports, NODES).await?;
     let leader = etcd::leader(&mut members).await?;
     let follower = |_| Connection::Persistent(etcd::Persistent(members[(leader + 1) % NODES].clone()));
-    let kill = || Ok(servers[leader].0.kill()?);
+    let kill = || {
+        anyhow::ensure!(servers[leader].signal(rustix::process::Signal::KILL), "failed to kill the leader");
+        Ok(())
+    };
     let etcd_pause = longest_pause((0..WRITERS_IN_FAILOVER).map(follower), kill).await?;
     drop(servers);
 

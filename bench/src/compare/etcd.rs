@@ -2,8 +2,9 @@
 //!
 //! Clients are spread over the members, and reads are linearizable, which is etcd's default.
 
-use super::{Server, when_ready};
+use super::{start_server, when_ready};
 use anyhow::{Result, bail, ensure};
+use merganser_launcher::Process;
 use std::{cell::RefCell, collections::HashMap, path::Path, rc::Rc, time::Duration};
 use tonic::{client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 
@@ -88,7 +89,7 @@ struct Header {
 pub(super) struct Etcd(Grpc<Channel>);
 
 /// Starts the members on three pairs of client and peer ports.
-pub(super) async fn start(dir: &Path, ports: &[u16], clients: usize) -> Result<(Vec<Server>, Vec<Etcd>)> {
+pub(super) async fn start(dir: &Path, ports: &[u16], clients: usize) -> Result<(Vec<Process>, Vec<Etcd>)> {
     let url = |index: usize| format!("http://127.0.0.1:{}", ports[index]);
     let members = [0, 1, 2].map(|member| format!("m{member}={}", url(3 + member))).join(",");
     let mut servers = Vec::new();
@@ -99,7 +100,7 @@ pub(super) async fn start(dir: &Path, ports: &[u16], clients: usize) -> Result<(
              --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster {members} \
              --quota-backend-bytes {QUOTA_BYTES}"
         );
-        servers.push(Server::start("etcd", &dir.join(format!("etcd-{member}")), &arguments)?);
+        servers.push(start_server("etcd", &dir.join(format!("etcd-{member}")), &arguments)?);
     }
     let mut connections = Vec::new();
     for member in 0..3 {

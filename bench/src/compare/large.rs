@@ -13,8 +13,8 @@ use crate::{
     runner::Settings,
 };
 use anyhow::Result;
+use merganser_launcher::Port;
 use merganser_load::{metrics::Latency, point::Transport};
-use merganser_ports::Port;
 use std::{path::Path, time::Duration};
 
 /// How long the probe runs on the idle machine.

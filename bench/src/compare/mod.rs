@@ -21,18 +21,17 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use connection::{Connection, Writer};
+use merganser_launcher::{Port, Process};
 use merganser_load::{
     measurement::Times,
     metrics::{Metrics, ratio},
     point::{Keys, Mix, Point, Transport},
     process,
 };
-use merganser_ports::Port;
 use sample::{Sample, System, Workload};
 use std::{
-    fs::File,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 
@@ -285,29 +284,17 @@ async fn costs_with_tls(settings: &Settings) -> Result<Vec<Metrics>> {
     Ok(results)
 }
 
-/// A server process, which is killed when this is dropped.
-struct Server(Child);
-
-impl Server {
-    fn start(program: &str, dir: &Path, arguments: &str) -> Result<Server> {
-        std::fs::create_dir(dir)?;
-        let log = File::create(dir.join("log"))?;
-        let mut command = Command::new(program);
-        command.args(arguments.split(' ')).current_dir(dir);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        Ok(Server(command.spawn().with_context(|| format!("failed to start {program}; is it on the PATH?"))?))
-    }
+/// Starts a server of another system in the new directory `dir`.
+fn start_server(program: &str, dir: &Path, arguments: &str) -> Result<Process> {
+    std::fs::create_dir(dir)?;
+    let mut server = Process::new(dir.to_owned());
+    let started = server.start(Command::new(program).args(arguments.split(' ')).current_dir(dir));
+    started.with_context(|| format!("{program} must be on the PATH"))?;
+    Ok(server)
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn pids(servers: &[Server]) -> Vec<u32> {
-    servers.iter().map(|server| server.0.id()).collect()
+fn pids(servers: &[Process]) -> Vec<u32> {
+    servers.iter().filter_map(Process::pid).collect()
 }
 
 /// Returns a text such as `etcd 3.7.5`, or `None` if the program cannot be run.

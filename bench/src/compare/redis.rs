@@ -3,8 +3,9 @@
 //! Each `SET` is followed by `WAITAOF 1 1`, which waits until the primary and one replica have synced it.
 //! Gets read the primary alone.
 
-use super::{Server, when_ready};
+use super::{start_server, when_ready};
 use anyhow::{Result, ensure};
+use merganser_launcher::Process;
 use std::path::Path;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -17,14 +18,14 @@ pub(super) async fn start(
     dir: &Path,
     ports: &[u16],
     clients: usize,
-) -> Result<(Vec<Server>, Vec<Redis>)> {
+) -> Result<(Vec<Process>, Vec<Redis>)> {
     let mut servers = Vec::new();
     for port in ports {
         let mut arguments = format!("--bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always");
         if *port != ports[0] {
             arguments += &format!(" --replicaof 127.0.0.1 {}", ports[0]);
         }
-        servers.push(Server::start(program, &dir.join(format!("redis-{port}")), &arguments)?);
+        servers.push(start_server(program, &dir.join(format!("redis-{port}")), &arguments)?);
     }
     let connect = async || {
         let stream = TcpStream::connect(("127.0.0.1", ports[0])).await?;

@@ -24,7 +24,7 @@ use crate::failure::Failure;
 use crate::whole_file::{self, ReadableBy};
 use anyhow::Context as _;
 use merganser_core::model::catalog::FIRST_OPERATOR;
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use merganser_server::Holder;
 use serde::Serialize;
 use std::{

@@ -4,22 +4,15 @@
 //!   node a ──▶ listener a→b ──▶ node b's peer port      one listener for each directed pair
 //! ```
 //!
-//! Each node is configured with the proxy addresses of its peers. A partitioned link is either *closed*
-//! (connections break, and new ones are dropped) or *silent* (connections stay open and bytes are held back,
-//! as with a lost route or a firewall). A link between two datacenters also delays and counts its bytes (see
-//! `pump`). Loss and reordering are left to the simulator.
+//! Each node is configured with the proxy addresses of its peers. A link between two datacenters also delays
+//! and counts its bytes. Loss and reordering are left to the simulator.
 
-use super::pump::{Traffic, Wan, pump, wait_until_flowing};
+use merganser_launcher::{Link, Route, Traffic};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
     net::SocketAddr,
     time::Duration,
-};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::watch,
-    task::AbortHandle,
 };
 
 /// The source name of the link at a node's invitation address, which any member may dial. No node has this
@@ -34,9 +27,6 @@ pub(super) struct Endpoint {
     pub(super) peer: SocketAddr,
 }
 
-/// The paths from the dialling node's datacenter and back to it; `None` within a datacenter.
-type Crossing = Option<(Wan, Wan)>;
-
 /// A directed pair of nodes: the one that dials, and the one that is dialled.
 pub(super) type Pair = (String, String);
 
@@ -45,42 +35,23 @@ pub(super) type Pair = (String, String);
 pub(super) struct Links {
     links: BTreeMap<Pair, Link>,
     /// The path for each directed pair of datacenters.
-    wans: BTreeMap<(String, String), Wan>,
+    wans: BTreeMap<(String, String), Route>,
     /// The round-trip time between datacenters.
     wan_delay: Duration,
 }
 
-#[derive(Debug)]
-struct Link {
-    address: SocketAddr,
-    traffic: watch::Sender<Traffic>,
-    task: AbortHandle,
-}
-
-impl Link {
-    async fn open(target: SocketAddr, crossing: Crossing) -> io::Result<Link> {
-        let listener = TcpListener::bind((target.ip(), 0)).await?;
-        let address = listener.local_addr()?;
-        let (traffic, seen) = watch::channel(Traffic::Flows);
-        let task = tokio::spawn(accept(listener, target, seen, crossing)).abort_handle();
-        Ok(Link { address, traffic, task })
-    }
-}
-
 impl Links {
     /// Opens a link for each directed pair of `nodes`.
-    pub(super) async fn open(nodes: &[Endpoint], wan_delay: Duration) -> io::Result<Links> {
+    pub(super) fn open(nodes: &[Endpoint], wan_delay: Duration) -> io::Result<Links> {
         let mut links = Links { links: BTreeMap::new(), wans: BTreeMap::new(), wan_delay };
-        links.set_nodes(nodes).await?;
+        links.set_nodes(nodes)?;
         Ok(links)
     }
 
     /// Opens and closes links to match `nodes`. Links between nodes that remain are left untouched.
-    pub(super) async fn set_nodes(&mut self, nodes: &[Endpoint]) -> io::Result<()> {
+    pub(super) fn set_nodes(&mut self, nodes: &[Endpoint]) -> io::Result<()> {
         let stays = |name: &String| name == ANYBODY || nodes.iter().any(|node| node.name == *name);
-        self.links
-            .extract_if(.., |(from, to), _| !stays(from) || !stays(to))
-            .for_each(|(_, link)| link.task.abort());
+        self.links.retain(|(from, to), _| stays(from) && stays(to));
         let has_nodes = |datacenter: &String| nodes.iter().any(|node| node.datacenter == *datacenter);
         self.wans.retain(|(from, to), _| has_nodes(from) && has_nodes(to));
         for from in nodes {
@@ -88,19 +59,19 @@ impl Links {
                 let crossing =
                     (from.datacenter != to.datacenter).then(|| (self.wan(from, to), self.wan(to, from)));
                 if let Entry::Vacant(pair) = self.links.entry((from.name.clone(), to.name.clone())) {
-                    pair.insert(Link::open(to.peer, crossing).await?);
+                    pair.insert(Link::open(to.peer, crossing)?);
                 }
             }
         }
         for (_, link) in self.links.iter().filter(|((from, _), _)| self.is_always_closed(from)) {
-            link.traffic.send_replace(Traffic::Closed);
+            link.set(Traffic::Closed);
         }
         Ok(())
     }
 
-    fn wan(&mut self, from: &Endpoint, to: &Endpoint) -> Wan {
+    fn wan(&mut self, from: &Endpoint, to: &Endpoint) -> Route {
         let path = self.wans.entry((from.datacenter.clone(), to.datacenter.clone()));
-        path.or_insert_with(|| Wan::new(self.wan_delay)).clone()
+        path.or_insert_with(|| Route::new(self.wan_delay)).clone()
     }
 
     /// An invitation address cannot tell which datacenter dials it, so it is closed if there are several. The
@@ -116,77 +87,23 @@ impl Links {
 
     /// Opens a link to an invited node, and returns the address for its invitation. All earlier members dial
     /// that address when they have no connection, so every network partition blocks this link.
-    pub(super) async fn invite(&mut self, name: &str, target: SocketAddr) -> io::Result<SocketAddr> {
-        let link = Link::open(target, None).await?;
-        let address = link.address;
-        if let Some(older) = self.links.insert((ANYBODY.to_owned(), name.to_owned()), link) {
-            older.task.abort();
-        }
+    pub(super) fn invite(&mut self, name: &str, target: SocketAddr) -> io::Result<SocketAddr> {
+        let link = Link::open(target, None)?;
+        let address = link.address();
+        self.links.insert((ANYBODY.to_owned(), name.to_owned()), link);
         Ok(address)
     }
 
     /// Returns the address that `from` dials to reach `to`.
     pub(super) fn address(&self, from: &str, to: &str) -> Option<SocketAddr> {
-        self.links.get(&(from.to_owned(), to.to_owned())).map(|link| link.address)
+        self.links.get(&(from.to_owned(), to.to_owned())).map(|link| link.address())
     }
 
     /// Sets the state of every link to the result of `traffic` for its pair.
     pub(super) fn set(&self, traffic: impl Fn(&str, &str) -> Traffic) {
         for ((from, to), link) in &self.links {
-            link.traffic.send_if_modified(|now| {
-                let next = if self.is_always_closed(from) { Traffic::Closed } else { traffic(from, to) };
-                std::mem::replace(now, next) != next
-            });
+            link.set(if self.is_always_closed(from) { Traffic::Closed } else { traffic(from, to) });
         }
-    }
-}
-
-impl Drop for Links {
-    fn drop(&mut self) {
-        for link in self.links.values() {
-            link.task.abort();
-        }
-    }
-}
-
-async fn accept(
-    listener: TcpListener,
-    target: SocketAddr,
-    traffic: watch::Receiver<Traffic>,
-    crossing: Crossing,
-) {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(proxy(stream, target, traffic.clone(), crossing.clone()))),
-            // The process is out of file descriptors, or a pending connection broke. Keep accepting others.
-            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-        }
-    }
-}
-
-/// Proxies one connection until either end closes it or the link is closed.
-async fn proxy(
-    dialled: TcpStream,
-    target: SocketAddr,
-    mut traffic: watch::Receiver<Traffic>,
-    crossing: Crossing,
-) {
-    let mut pumped = traffic.clone();
-    let both = async {
-        wait_until_flowing(&mut pumped).await?;
-        let onward = TcpStream::connect(target).await?;
-        // Send small frames without delay. If this fails, it only costs latency.
-        let _ = (dialled.set_nodelay(true), onward.set_nodelay(true));
-        let (from_dialled, to_dialled) = dialled.into_split();
-        let (from_onward, to_onward) = onward.into_split();
-        let there = pump(from_dialled, to_onward, pumped.clone(), crossing.as_ref().map(|(there, _)| there));
-        let back = pump(from_onward, to_dialled, pumped, crossing.as_ref().map(|(_, back)| back));
-        tokio::try_join!(there, back).map(|_| ())
-    };
-    // The nodes detect for themselves how the connection ended, so the result is ignored.
-    tokio::select! {
-        _ = both => {}
-        _ = traffic.wait_for(|now| *now == Traffic::Closed) => {}
     }
 }
 
@@ -194,6 +111,7 @@ async fn proxy(
 mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::{TcpListener, TcpStream};
 
     async fn node(name: &str, datacenter: &str) -> Endpoint {
         Endpoint { name: name.into(), datacenter: datacenter.into(), peer: echo().await }
@@ -223,7 +141,7 @@ mod tests {
     #[tokio::test]
     async fn a_closed_link_breaks_connections_and_a_healed_one_takes_new_ones() {
         let nodes = [node("a", "eu").await, node("b", "eu").await];
-        let links = Links::open(&nodes, Duration::ZERO).await.unwrap();
+        let links = Links::open(&nodes, Duration::ZERO).unwrap();
         let address = links.address("a", "b").unwrap();
         assert_eq!(links.address("a", "a"), None);
 
@@ -242,9 +160,9 @@ mod tests {
     #[tokio::test]
     async fn all_bytes_between_datacenters_are_counted_and_no_others() {
         let nodes = [node("a", "eu").await, node("b", "eu").await, node("c", "us").await];
-        let mut links = Links::open(&nodes[..2], Duration::from_millis(2)).await.unwrap();
-        let invitation = links.invite("c", nodes[2].peer).await.unwrap();
-        links.set_nodes(&nodes).await.unwrap();
+        let mut links = Links::open(&nodes[..2], Duration::from_millis(2)).unwrap();
+        let invitation = links.invite("c", nodes[2].peer).unwrap();
+        links.set_nodes(&nodes).unwrap();
         links.set(|_, _| Traffic::Flows);
         assert!(echoes(&mut TcpStream::connect(invitation).await.unwrap(), b"ping").await.is_err());
         for (from, to) in [("a", "b"), ("a", "c"), ("c", "b")] {
@@ -257,7 +175,7 @@ mod tests {
     #[tokio::test]
     async fn a_silent_link_keeps_the_connection_and_delivers_after_healing() {
         let nodes = [node("a", "eu").await, node("b", "eu").await];
-        let links = Links::open(&nodes, Duration::ZERO).await.unwrap();
+        let links = Links::open(&nodes, Duration::ZERO).unwrap();
         let mut stream = TcpStream::connect(links.address("b", "a").unwrap()).await.unwrap();
         assert!(echoes(&mut stream, b"ping").await.unwrap());
 

@@ -19,7 +19,6 @@ mod gateway;
 mod links;
 mod plan;
 mod process;
-mod pump;
 mod remote;
 mod report;
 mod supervisor;
@@ -29,8 +28,9 @@ use crate::failure::Exit;
 use crate::output::Output;
 use anyhow::Context as _;
 use directory::Directory;
+use merganser_launcher::Process;
 use plan::{NodeSpec, Shape};
-use process::{Process, Signals};
+use process::{Signals, stop_orphan};
 use report::{Event, Report};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -110,7 +110,7 @@ async fn supervise(args: DevArgs, out: Output) -> anyhow::Result<()> {
     };
     // The nodes of a killed supervisor still listen, so the cluster would move away from its own ports.
     for NodeSpec { name, .. } in directory.specs() {
-        if Process::new(directory.node_dir(name)).stop_orphan(&directory.config_file(name)).await? {
+        if stop_orphan(&Process::new(directory.node_dir(name)), &directory.config_file(name)).await? {
             report.event(&Event::OrphanEnded { node: name });
         }
     }

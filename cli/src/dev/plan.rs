@@ -199,7 +199,7 @@ impl Plan {
     ) -> anyhow::Result<Vec<ReassignedPort>> {
         let any = base == Some(0);
         let base = match base {
-            Some(0) => Some(rand::rng().random_range(merganser_ports::RANGE)),
+            Some(0) => Some(rand::rng().random_range(merganser_launcher::PORT_RANGE)),
             Some(base) => Some(base),
             None => None,
         };

@@ -5,7 +5,7 @@
 use super::files;
 use crate::eventually;
 use anyhow::ensure;
-use merganser_ports::Port;
+use merganser_launcher::Port;
 use std::io::Write as _;
 use std::process::Stdio;
 use tokio::process::{Child, Command};

@@ -13,23 +13,25 @@ use super::{
     gateway::{Gateway, WebCommand},
     links::{Endpoint, Links},
     plan::NodeSpec,
-    process::{Process, ProcessState, Signals},
-    pump::Traffic,
+    process::{self, STOP_TIMEOUT, Signals},
     remote,
     report::{Event, Node, NodeSummary, PeerLinks, Report, WanBytes},
 };
 use anyhow::{Context as _, bail};
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use merganser_client::{Builder, Client, Tls, proto::node_status::Link};
+use merganser_launcher::{Process, ProcessState, Traffic, serve_command};
 use merganser_server::has_left;
 use std::{
     collections::BTreeSet, io::BufRead as _, ops::ControlFlow, path::PathBuf, process::ExitStatus, sync::Arc,
-    task::Poll, time::Duration,
+    time::Duration,
 };
 use tokio::{sync::mpsc, time::Instant};
 
 /// How long all nodes together may take to respond after a start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
+const LOG_TAIL_LINES: usize = 12;
 /// How many input lines may queue while a command is running.
 const LINES: usize = 256;
 
@@ -56,7 +58,6 @@ impl Supervisor {
     ) -> anyhow::Result<Supervisor> {
         let peers: Vec<_> = directory.specs().iter().map(endpoint).collect();
         let links = Links::open(&peers, directory.wan_delay())
-            .await
             .context("failed to open the links between the nodes")?;
         let process = |spec: &NodeSpec| (spec.clone(), Process::new(directory.node_dir(&spec.name)));
         let nodes = directory.specs().iter().map(process).collect();
@@ -160,7 +161,7 @@ impl Supervisor {
                     }
                 }
                 (index, how) = next_exit(&mut self.nodes) => match has_left(&self.directory.data_dir(&self.nodes[index].0.name)) {
-                    true => self.handle_departure(index).await,
+                    true => self.handle_departure(index),
                     false => self.report_crash(index, how),
                 },
             }
@@ -244,7 +245,7 @@ impl Supervisor {
     async fn stop_node(&mut self, name: &str) -> anyhow::Result<String> {
         let process = self.running(name)?;
         process.terminate();
-        match process.stopped(Instant::now()).await? {
+        match process.stopped(Instant::now() + STOP_TIMEOUT).await? {
             true => Ok(format!("Stopped {name}.")),
             false => Ok(format!("{name} did not stop in time and was killed.")),
         }
@@ -310,7 +311,7 @@ impl Supervisor {
     fn report_crash(&self, index: usize, how: std::io::Result<ExitStatus>) {
         let (spec, process) = &self.nodes[index];
         let how = how.map_or_else(|error| error.to_string(), |status| status.to_string());
-        let (log, last_words) = (&*process.log(), process.log_tail());
+        let (log, last_words) = (&*process.log(), process.log_tail(LOG_TAIL_LINES));
         self.report.event(&Event::Died { node: &spec.name, how, log, last_words });
     }
 
@@ -323,7 +324,7 @@ impl Supervisor {
         }
         for (spec, process) in &mut self.nodes {
             let in_time = tokio::select! {
-                in_time = process.stopped(asked) => in_time.unwrap_or(false),
+                in_time = process.stopped(asked + STOP_TIMEOUT) => in_time.unwrap_or(false),
                 () = signals.next() => false,
             };
             if !in_time {
@@ -389,7 +390,7 @@ impl Supervisor {
         // A node is never its own peer, and every other pair has a link.
         let dialled = |to: &NodeSpec| links.address(&spec.name, &to.name).unwrap_or_else(|| to.peer());
         let config = self.directory.write_config(spec, dialled)?;
-        process.start(&self.executable, &config, &self.directory.plugin_cache())
+        process::start(process, serve_command(&self.executable, &config, &self.directory.plugin_cache()))
     }
 
     /// Waits until the nodes in `names` respond. If all nodes are running and there is no network partition,
@@ -447,15 +448,14 @@ fn endpoint(spec: &NodeSpec) -> Endpoint {
 
 /// Waits for any node's process to exit, and returns its index and exit status.
 async fn next_exit(nodes: &mut [(NodeSpec, Process)]) -> (usize, std::io::Result<ExitStatus>) {
-    std::future::poll_fn(|task| {
-        for (index, (_, process)) in nodes.iter_mut().enumerate() {
-            if let Poll::Ready(how) = process.poll_exit(task) {
-                return Poll::Ready((index, how));
-            }
-        }
-        Poll::Pending
-    })
-    .await
+    let mut exits = FuturesUnordered::new();
+    for (index, (_, process)) in nodes.iter_mut().enumerate() {
+        exits.push(async move { (index, process.exit().await) });
+    }
+    match exits.next().await {
+        Some(exit) => exit,
+        None => std::future::pending().await,
+    }
 }
 
 /// Queries a node for the state of its peer connections.

@@ -6,12 +6,13 @@
 use super::{POLL, START_TIMEOUT, Supervisor, endpoint};
 use crate::cluster::progress;
 use crate::dev::directory::CLUSTER;
-use crate::dev::process::{Process, ProcessState};
+use crate::dev::process::STOP_TIMEOUT;
 use crate::dev::report::Event;
 use anyhow::{Context as _, ensure};
 use merganser_client::Admin;
 use merganser_client::proto::{Edit, InviteRequest, edit::Change, edit::Plain};
 use merganser_core::base::ring::Datacenter;
+use merganser_launcher::{Process, ProcessState};
 use tokio::time::Instant;
 
 impl Supervisor {
@@ -28,7 +29,7 @@ impl Supervisor {
         let mut names = Vec::new();
         while self.nodes.len() < count {
             let spec = self.directory.next_spec(&datacenter)?;
-            let link = self.links.invite(&spec.name, spec.peer()).await.context("failed to open a link")?;
+            let link = self.links.invite(&spec.name, spec.peer()).context("failed to open a link")?;
             let (client_address, peer_address) = (spec.client().to_string(), link.to_string());
             let request = InviteRequest {
                 name: spec.name.clone(),
@@ -44,7 +45,7 @@ impl Supervisor {
             let spec = self.directory.add(spec, admin.invite(request).await?.invited_at)?;
             names.push(spec.name.clone());
             self.nodes.push((spec.clone(), Process::new(self.directory.node_dir(&spec.name))));
-            self.update_links().await?;
+            self.update_links()?;
             self.start_node(self.nodes.len() - 1)?;
         }
         self.until_ready(&names).await?;
@@ -70,17 +71,17 @@ impl Supervisor {
         let done = self.change(&admin, &self.names()[count..], Change::Leave(Plain {})).await?;
         for (spec, mut process) in self.nodes.split_off(count) {
             // A node that has left exits by itself.
-            process.stopped(Instant::now()).await?;
+            process.stopped(Instant::now() + STOP_TIMEOUT).await?;
             self.directory.remove(&spec.name)?;
         }
-        self.update_links().await.map(|()| done)
+        self.update_links().map(|()| done)
     }
 
     /// Cleans up after a node that left through a membership change committed outside the console, and
     /// reports it.
-    pub(super) async fn handle_departure(&mut self, index: usize) {
+    pub(super) fn handle_departure(&mut self, index: usize) {
         let name = self.nodes.remove(index).0.name;
-        let line = match self.directory.remove(&name).and(self.update_links().await) {
+        let line = match self.directory.remove(&name).and(self.update_links()) {
             Ok(()) => format!("Node {name} has left the cluster."),
             Err(error) => format!("Node {name} has left the cluster; {error:#}"),
         };
@@ -98,9 +99,9 @@ impl Supervisor {
         Ok(self.client().connect([self.nodes[0].0.client().to_string()]).await?.admin())
     }
 
-    async fn update_links(&mut self) -> anyhow::Result<()> {
+    fn update_links(&mut self) -> anyhow::Result<()> {
         let peers: Vec<_> = self.nodes.iter().map(|(spec, _)| endpoint(spec)).collect();
-        self.links.set_nodes(&peers).await.context("failed to open the links between the nodes")
+        self.links.set_nodes(&peers).context("failed to open the links between the nodes")
     }
 
     /// Applies the same membership edit to each of the nodes, and waits for the change to finish.

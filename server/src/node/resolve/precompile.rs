@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The environment variable that names a directory through which the nodes of one machine share precompiled plugins.
-pub const SHARED_PLUGIN_CACHE: &str = "MERGANSER_SHARED_PLUGIN_CACHE";
+const SHARED_PLUGIN_CACHE: &str = "MERGANSER_SHARED_PLUGIN_CACHE";
 /// Lets the node begin the loads that its keyspaces need, which are then not compiled twice.
 const START_DELAY: Duration = Duration::from_secs(2);
 const POLL_PERIOD: Duration = Duration::from_millis(200);

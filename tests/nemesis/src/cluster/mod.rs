@@ -171,7 +171,7 @@ impl Cluster {
         }
         for node in self.members() {
             if let Err(silent) = self.ready(node).await {
-                let log_tail = self.node(node).lock().await.log_tail(10).join("\n  ");
+                let log_tail = self.node(node).lock().await.process.log_tail(10).join("\n  ");
                 return Err(silent.context(format!("a node did not start; its log ends with:\n  {log_tail}")));
             }
         }
@@ -232,7 +232,7 @@ impl Cluster {
             self.network.heal(i)?;
             let mut node = self.node(i).lock().await;
             node.disk.empty()?;
-            node.signal(Signal::CONT);
+            node.process.signal(Signal::CONT);
             node.ended();
             let skewed = !node.extra.is_empty();
             if skewed {

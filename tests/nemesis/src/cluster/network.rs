@@ -11,7 +11,7 @@
 
 use super::tool::{run, run_words};
 use anyhow::Context as _;
-use merganser_ports::Port;
+use merganser_launcher::Port;
 
 /// The client port. Peers use the next one.
 const PORT: u16 = 7400;

@@ -200,10 +200,10 @@ impl Nemesis {
                 self.start(node, entry).await?;
             }
             Action::Pause => {
-                self.cluster.node(node).lock().await.signal(Signal::STOP);
+                self.cluster.node(node).lock().await.process.signal(Signal::STOP);
                 self.log.goes_down(node, begin);
                 self.quiet(fault.length).await;
-                self.cluster.node(node).lock().await.signal(Signal::CONT);
+                self.cluster.node(node).lock().await.process.signal(Signal::CONT);
                 self.ready(node, entry).await?;
             }
             Action::Cut { peers, direction } => {
@@ -295,7 +295,7 @@ impl Nemesis {
             }
             Err(error) => {
                 let mut what = format!("{error:#}");
-                for line in self.cluster.node(node).lock().await.log_tail(5) {
+                for line in self.cluster.node(node).lock().await.process.log_tail(5) {
                     what += &format!("\n{line}");
                 }
                 self.log.violate("C14", &network::name(node), what);
@@ -314,7 +314,7 @@ impl Nemesis {
     /// reap the process.
     async fn fail_syncs(&self, fault: &Fault, entry: usize) -> anyhow::Result<()> {
         let mut node = self.cluster.node(fault.node).lock().await;
-        let Some(pid) = node.pid() else { return Ok(()) };
+        let Some(pid) = node.process.pid() else { return Ok(()) };
         let mut tracer = Command::new("strace")
             .args(["-f", "-q", "-e", "trace=fsync,fdatasync,sync_file_range,syncfs", "-e"])
             .arg("inject=fsync,fdatasync,sync_file_range,syncfs:error=EIO")
@@ -435,7 +435,7 @@ impl Nemesis {
                 self.log.goes_down(index, now);
                 let mut what =
                     format!("exited on its own at {:.1} s with {}", now as f64 / 1e6, describe_exit(status));
-                for line in node.log_tail(5) {
+                for line in node.process.log_tail(5) {
                     what += &format!("\n{line}");
                 }
                 let full = |entry: &Entry| {

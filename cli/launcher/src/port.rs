@@ -1,4 +1,4 @@
-//! Reserves loopback ports for the local clusters of `merganser dev`, the benchmarks and the tests.
+//! Reserves loopback ports.
 //!
 //! A node's TCP port looks free before the node starts and while it is down, so a second cluster could pick it.
 //! A [`Port`] therefore holds the UDP port of the same number as a lock. The node can still listen, every other
@@ -11,7 +11,7 @@ use tokio::net::TcpSocket;
 
 /// The range in which ports are picked. Outgoing connections ignore the lock, so it lies below their ephemeral
 /// ports, which by default start at 32768 on Linux and at 49152 on macOS.
-pub const RANGE: Range<u16> = 10_000..30_000;
+pub const PORT_RANGE: Range<u16> = 10_000..30_000;
 
 /// A TCP port on 127.0.0.1, which is reserved until this value is dropped.
 #[derive(Debug)]
@@ -47,8 +47,8 @@ impl Port {
     /// Reserves free ports at these offsets from a common base. For example, `[0, 100]` may give 12345 and 12445.
     pub fn at_offsets(offsets: &[u8]) -> io::Result<Vec<Port>> {
         // A random start avoids ports that were just released, and that their old clients may still dial.
-        let start = rand::random_range(RANGE);
-        for base in (start..RANGE.end).chain(RANGE.start..start) {
+        let start = rand::random_range(PORT_RANGE);
+        for base in (start..PORT_RANGE.end).chain(PORT_RANGE.start..start) {
             let ports: io::Result<Vec<Port>> =
                 offsets.iter().map(|offset| Port::reserve(base + u16::from(*offset))).collect();
             match ports {
@@ -56,7 +56,7 @@ impl Port {
                 result => return result,
             }
         }
-        Err(io::Error::new(io::ErrorKind::AddrInUse, format!("no port in {RANGE:?} is free")))
+        Err(io::Error::new(io::ErrorKind::AddrInUse, format!("no port in {PORT_RANGE:?} is free")))
     }
 
     /// Returns the port's number.
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn offsets_share_a_base() {
         let ports = Port::at_offsets(&[0, 100]).unwrap();
-        assert!(RANGE.contains(&ports[0].number()));
+        assert!(PORT_RANGE.contains(&ports[0].number()));
         assert_eq!(ports[1].number(), ports[0].number() + 100);
     }
 }

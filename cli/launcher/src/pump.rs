@@ -26,40 +26,46 @@ const WINDOW_READS: usize = 64 << 10;
 
 /// What happens to bytes on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Traffic {
+pub enum Traffic {
+    /// Bytes are forwarded.
     Flows,
+    /// Connections break, and new ones are closed at once.
     Closed,
+    /// Connections stay open and bytes are held back, as with a lost route or a firewall.
     Silent,
+    /// Open connections go silent, and break when this state ends. New ones are closed at once.
+    Lost,
 }
 
 /// The path from one datacenter to another.
 #[derive(Clone, Debug)]
-pub(super) struct Wan {
+pub struct Route {
     /// The one-way delay.
     delay: Duration,
     delivered_bytes: Arc<AtomicU64>,
 }
 
-impl Wan {
-    pub(super) fn new(round_trip: Duration) -> Wan {
-        Wan { delay: round_trip / 2, delivered_bytes: Arc::default() }
+impl Route {
+    /// Creates a path that delays bytes by half of `round_trip`.
+    pub fn new(round_trip: Duration) -> Route {
+        Route { delay: round_trip / 2, delivered_bytes: Arc::default() }
     }
 
     /// Returns the bytes that all connections have delivered over this path.
-    pub(super) fn delivered_bytes(&self) -> u64 {
+    pub fn delivered_bytes(&self) -> u64 {
         self.delivered_bytes.load(Ordering::Relaxed)
     }
 }
 
-/// Copies bytes until `from` ends. `wan` is `None` within a datacenter.
-pub(super) async fn pump(
+/// Copies bytes until `from` ends. `route` is `None` within a datacenter.
+pub(crate) async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     mut traffic: watch::Receiver<Traffic>,
-    wan: Option<&Wan>,
+    route: Option<&Route>,
 ) -> io::Result<()> {
-    if let Some(wan) = wan {
-        return pump_delayed(from, to, traffic, wan).await;
+    if let Some(route) = route {
+        return pump_delayed(from, to, traffic, route).await;
     }
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
@@ -76,7 +82,7 @@ async fn pump_delayed(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     mut traffic: watch::Receiver<Traffic>,
-    wan: &Wan,
+    route: &Route,
 ) -> io::Result<()> {
     let window = &Semaphore::new(WINDOW_BYTES);
     let (send, mut in_flight) = mpsc::channel(WINDOW_READS);
@@ -88,7 +94,7 @@ async fn pump_delayed(
             let count = from.read(&mut buffer).await.unwrap_or(0);
             wait_until_flowing(&mut entry).await?;
             let room = window.acquire_many(count as u32).await.map_err(io::Error::other)?;
-            let chunk = (Instant::now() + wan.delay, buffer[..count].to_vec(), room);
+            let chunk = (Instant::now() + route.delay, buffer[..count].to_vec(), room);
             if send.send(chunk).await.is_err() || count == 0 {
                 return io::Result::Ok(());
             }
@@ -101,12 +107,13 @@ async fn pump_delayed(
                 sleep_until(due).await;
             }
             wait_until_flowing(&mut traffic).await?;
+            // Count first, so that a receiver on another thread never sees uncounted bytes.
+            route.delivered_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
             if let Err(error) = to.write_all(&bytes).await {
                 // The error ends both directions, so let the last bytes of the other one arrive first.
-                sleep(wan.delay).await;
+                sleep(route.delay).await;
                 return Err(error);
             }
-            wan.delivered_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         }
         to.shutdown().await
     };
@@ -114,7 +121,7 @@ async fn pump_delayed(
 }
 
 /// Waits until traffic may flow, that is, until a silent network partition ends.
-pub(super) async fn wait_until_flowing(traffic: &mut watch::Receiver<Traffic>) -> io::Result<()> {
+pub(crate) async fn wait_until_flowing(traffic: &mut watch::Receiver<Traffic>) -> io::Result<()> {
     match traffic.wait_for(|now| *now == Traffic::Flows).await {
         Ok(_) => Ok(()),
         Err(_) => Err(io::ErrorKind::ConnectionAborted.into()),
@@ -130,21 +137,21 @@ mod tests {
     #[tokio::test]
     async fn delayed_bytes_arrive_in_order_and_are_counted() {
         let sent: Vec<u8> = (0..1_000_000_u32).flat_map(u32::to_be_bytes).collect();
-        let (mut received, wan) = (Vec::new(), Wan::new(Duration::from_millis(2)));
+        let (mut received, route) = (Vec::new(), Route::new(Duration::from_millis(2)));
         let (_state, traffic) = watch::channel(Traffic::Flows);
-        pump(&sent[..], &mut received, traffic, Some(&wan)).await.unwrap();
+        pump(&sent[..], &mut received, traffic, Some(&route)).await.unwrap();
         assert!(received == sent);
-        assert_eq!(wan.delivered_bytes(), 4_000_000);
+        assert_eq!(route.delivered_bytes(), 4_000_000);
     }
 
     #[tokio::test]
     async fn a_delay_holds_a_whole_window_and_no_more() {
         let offered = 2 * WINDOW_BYTES as u64;
         let mut source = tokio::io::repeat(7).take(offered);
-        let (mut received, wan) = (Vec::new(), Wan::new(Duration::from_secs(86_400)));
+        let (mut received, route) = (Vec::new(), Route::new(Duration::from_secs(86_400)));
         let (_state, traffic) = watch::channel(Traffic::Flows);
         {
-            let pumping = pump(&mut source, &mut received, traffic, Some(&wan));
+            let pumping = pump(&mut source, &mut received, traffic, Some(&route));
             // Without a budget, one poll runs until the pump has to wait.
             assert!(pin!(tokio::task::unconstrained(pumping)).now_or_never().is_none());
         }
