@@ -39,19 +39,19 @@ impl Siblings {
         });
         // This rule relies on the retry being visible, so it must come before the next, which may hide a retry.
         redundant.extend(remove(&mut remaining, |candidate, others| {
-            candidate.adds_only(self, others, |mark| self.seen().contains(mark.dot()))
+            candidate.adds_only(self, others, |_, mark| self.seen().contains(mark.dot()))
         }));
         let has_unreceived = remaining.iter().any(|candidate| !candidate.unreceived.is_empty());
         if remaining.len() > 1 && (has_unreceived || self.repeats_request_of(&remaining)) {
             redundant.extend(remove(&mut remaining, |candidate, others| {
-                candidate.adds_only(self, others, |mark| self.has_attempt_in(others, mark))
+                candidate.adds_only(self, others, |compared, mark| self.has_attempt_in(compared, mark))
             }));
         }
         redundant
     }
 
     /// Returns whether one of these versions descends from an attempt of the request with this mark.
-    fn has_attempt_in(&self, versions: &[Candidate], mark: RequestMark) -> bool {
+    fn has_attempt_in(&self, versions: &[&Candidate], mark: RequestMark) -> bool {
         let mut attempts = self.requests().filter(|write| write.mark.request() == mark.request());
         attempts.any(|attempt| versions.iter().any(|version| version.lineage.dots.contains(attempt.dot)))
             || versions.iter().any(|version| version.unreceived.contains(mark))
@@ -99,25 +99,25 @@ impl<'a> Candidate<'a> {
     }
 
     /// Returns whether the version is a duplicate attempt or a write-back, and all its edits that `others` lack are
-    /// duplicates.
+    /// duplicates. `is_duplicate` gets those of `others` that the version is compared with.
     fn adds_only(
         &self,
         state: &Siblings,
         others: &[Candidate],
-        is_duplicate: impl Fn(RequestMark) -> bool,
+        is_duplicate: impl Fn(&[&Candidate], RequestMark) -> bool,
     ) -> bool {
         let is_write_back = self.version.receipt.is_some() && self.version.content.value().is_some();
-        if !is_write_back && !self.version.request.is_some_and(&is_duplicate) {
-            return false;
-        }
         // Beside other values, a write-back still saves their join some steps.
         let others = Vec::from_iter(others.iter().filter(|it| !is_write_back || it.version.is_delete()));
         if others.is_empty() {
             return false;
         }
+        if !is_write_back && !self.version.request.is_some_and(|mark| is_duplicate(&others, mark)) {
+            return false;
+        }
         let mut rest = self.lineage.clone();
         for write in self.version.writes() {
-            if write.kind == WriteKind::WriteBack || is_duplicate(write.mark) {
+            if write.kind == WriteKind::WriteBack || is_duplicate(&others, write.mark) {
                 rest.dots = rest.dots.minus(&write.span());
             }
         }
@@ -168,7 +168,7 @@ fn remove(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::{ActorId, PluginHash};
+    use crate::base::id::{ActorId, PluginHash, RequestId};
     use crate::model::version::{Ancestry, Content, REQUESTS_MAX, Receipt, Requests, Stamp, StoredRequest};
     use bytes::Bytes;
 
@@ -201,7 +201,12 @@ mod tests {
 
     /// Stores the join of Ada's and Ben's writes, by an owner whose own copy lacks the `unreceived` ones.
     fn write_back(state: &mut Siblings, dot: Dot, unreceived: &[Dot]) {
-        let mut requests = Requests::join(&[vec![StoredRequest::write_back(dot, 0)]], REQUESTS_MAX);
+        let mut writes = vec![StoredRequest::write_back(dot, 0)];
+        for (input, id) in [(ADA, 1), (BEN, 2)] {
+            let mark = RequestMark::new(RequestId([id; 16]), 0);
+            writes.push(StoredRequest { dot: input, previous: 0, mark, kind: WriteKind::Edit });
+        }
+        let mut requests = Requests::join(&[writes], REQUESTS_MAX);
         requests.unreceived = dots(unreceived);
         let receipt =
             Receipt { merged_from: vec![ADA, BEN], plugin: PluginHash([0; 32]), epoch: 0, generation: 1 };
@@ -221,6 +226,15 @@ mod tests {
         assert_eq!(state.visible().count(), 2);
         state.write(&dots(&[ADA, BEN]), DELETE, 0, tombstone(&[ADA, BEN, DELETE], Requests::default()));
         assert_eq!(state.redundant_dots(), [JOIN, EQUAL_JOIN]);
+    }
+
+    #[test]
+    fn value_beside_a_delete_hides_no_write_back() {
+        let mut state = Siblings::default();
+        write_back(&mut state, JOIN, &[]);
+        write_back(&mut state, EQUAL_JOIN, &[]);
+        state.write(&dots(&[ADA]), DELETE, 0, tombstone(&[ADA, DELETE], Requests::default()));
+        assert_eq!(state.visible().count(), 3);
     }
 
     #[test]
