@@ -106,14 +106,18 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
 
 /// Checks the latest acknowledgement: if it reported no sibling to a conditional write, no concurrent
 /// conditional write got the same report.
-pub fn on_sole_winner(history: &History) -> Check {
+///
+/// `is_retired` tells whether a replica has removed a dot from the key's context. Such a write has been replaced, even
+/// if no writer had seen it: a put also replaces the versions that its coordinator merges into it.
+pub fn on_sole_winner(history: &History, is_retired: impl Fn(Dot) -> bool) -> Check {
     let Some((last, earlier)) = history.acknowledgements.split_last() else { return Ok(()) };
     let Some(seen_by_last) = &last.sole_winner else { return Ok(()) };
     let key = history.ops[last.op].key;
     // Every later read for the condition of `to` finds such a write.
     let is_visible = |ack: &Acknowledgement, to: &Acknowledgement| {
         let Some(fact) = history.dots.get(&ack.dot) else { return false };
-        let is_live = !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot);
+        let is_live =
+            !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot) && !is_retired(ack.dot);
         is_live
             && history.overlaps(ack, to.condition_read)
             && !history.may_miss(ack, last.at_us, None)

@@ -269,7 +269,9 @@ impl World {
             is_behind_checkpoint: leaves_value && self.names_forgotten_dot(key, &context.seen),
             sole_winner: is_sole_winner.then(|| context.seen.clone()),
         });
-        c29_conditions::on_sole_winner(&self.history)?;
+        c29_conditions::on_sole_winner(&self.history, |dot| {
+            self.retired_by.iter().any(|((_, _, index), dots)| *index == key && dots.contains(dot))
+        })?;
         if reply.acks.is_sloppy() {
             self.count("wrote with fallbacks");
         }
