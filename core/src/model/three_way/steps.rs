@@ -78,7 +78,14 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], deleted: &DotSet, mutant: O
     let resends = Resends::of(pasts, mutant);
     let attempts = resends.with_attempts(state, mutant);
     let versions = Vec::from_iter((0..kept.chains.len()).map(|version| &kept.at((version, 0)).lineage));
-    let (copies, joined) = (attempts.unjoined(&versions), attempts.joined(&versions));
+    // A hidden retry is not replayed, but its other attempt must still follow what the retry overwrote.
+    let mut holders = versions.clone();
+    for ((dot, _), past) in state.hidden().zip(&pasts[versions.len()..]) {
+        if !kept.abandoned.contains(dot) && !versions.iter().any(|version| version.dots.contains(*dot)) {
+            holders.push(&past.ancestors()[0].lineage);
+        }
+    }
+    let (copies, joined) = (attempts.unjoined(&holders), attempts.joined(&versions));
 
     let basic = Rules { resends: &resends, postponed: &[], joined: &[], accepts: Accepts::Joins };
     let mut preferred = Vec::new();
