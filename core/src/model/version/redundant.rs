@@ -134,8 +134,13 @@ impl<'a> Candidate<'a> {
         if !is_write_back {
             rest.dots = rest.dots.minus(&self.collected);
         }
+        // If a context has no lineage, each attempt begins an era of its own, although all have the same history.
+        let has_own_era = !is_write_back
+            && self.version.lists_requests()
+            && rest.era.is_some()
+            && rest.era == Lineage::unknown(self.dot).era;
         // A hashed era was collected with those writes. An editor's era is in its merge, which this has not replaced.
-        if rest.dots.is_empty() && (had_writes || rest.follows_merge()) {
+        if rest.dots.is_empty() && (had_writes || has_own_era || rest.follows_merge()) {
             rest.era = None;
         }
         // An empty lineage lies within any era. But an editor's version needs the very attempt that it follows.
@@ -216,6 +221,25 @@ mod tests {
             ..tombstone(&[ADA, BEN, dot], requests)
         };
         state.write(&dots(&[ADA, BEN]), dot, 0, version);
+    }
+
+    #[test]
+    fn retry_hides_an_attempt_of_unknown_lineage() {
+        let mut state = Siblings::default();
+        for (dot, rank) in [(ADA, 0), (BEN, 1)] {
+            let mark = RequestMark::new(RequestId([1; 16]), 0).with_rank(rank);
+            let writes = vec![StoredRequest { dot, previous: 0, mark, kind: WriteKind::Edit }];
+            let mut version = Version {
+                content: Content::Value(Bytes::from_static(b"put")),
+                request: Some(mark),
+                ..tombstone(&[dot], Requests::join(&[writes], REQUESTS_MAX))
+            };
+            version.ancestry.as_mut().unwrap().lineage.era = Lineage::unknown(dot).era;
+            state.write(&mark.earlier_attempts(), dot, 0, version);
+        }
+        assert_eq!(state.redundant_dots(), [ADA]);
+        state.write(&dots(&[BEN]), DELETE, 0, tombstone(&[BEN, DELETE], Requests::default()));
+        assert_eq!(state.redundant_dots(), [ADA]);
     }
 
     #[test]
