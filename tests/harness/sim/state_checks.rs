@@ -52,7 +52,8 @@ impl World {
 
     fn check_record(&mut self, node: usize, key: &Bytes, record: &Record, is_merge: bool) -> Check {
         if let Some(index) = self.key_of_storage.get(key).copied() {
-            self.check_state(node, index, record)?;
+            let whole = if is_merge { self.with_stored_siblings(node, key, record) } else { None };
+            self.check_state(node, index, whole.as_ref().unwrap_or(record))?;
             self.note_document_copies(node, index, record);
             if let Ok(state) = codec::state(record) {
                 c4_no_resurrection::on_written(&self.history, index, &state, self.latest_clock)?;
@@ -80,6 +81,22 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Returns the state that reads get once `part` is merged into the disk's siblings. The part alone may lack the
+    /// unchanged sibling that hides one of its versions. Returns `None` if the part can be checked alone, or if it
+    /// contradicts the disk.
+    fn with_stored_siblings(&self, node: usize, key: &Bytes, part: &Record) -> Option<Record> {
+        let Ok(KeyState::Causal(added)) = codec::state(part) else { return None };
+        if added.iter().all(|(_, version)| version.ancestry.is_none()) {
+            return None;
+        }
+        let stored = self.read_now(node, key).ok()??;
+        let Ok(KeyState::Causal(mut whole)) = codec::state(&stored) else { return None };
+        if !whole.sync(&added).is_empty() {
+            return None;
+        }
+        Some(codec::record(&KeyState::Causal(whole)))
     }
 
     /// Records the versions of a document that a node writes to its disk.
