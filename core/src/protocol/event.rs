@@ -430,7 +430,7 @@ pub enum Notice {
         /// Whether a member already knew this node and verified its disk.
         recognised: bool,
     },
-    /// This node was declared lost or forgotten, and serves no keys until the metadata lists its new disk.
+    /// This node is being removed as lost, and serves no keys until the metadata lists its new disk.
     AwaitingListing,
     /// This node's replacement disk was rebuilt and matches the other replicas.
     Rebuilt,

@@ -11,8 +11,8 @@
 //! A joining node answers no data message and coordinates nothing. A leaving node sends nothing at all; the
 //! server then sets its data directory aside and restarts with an empty one.
 //!
-//! A member whose disk was declared lost also waits until the metadata lists its new disk. Until then, membership
-//! changes do not wait for it, so it could be removed with writes that it has acknowledged.
+//! A lost member that is being removed also waits until the metadata lists its new disk. Until then, the change does not
+//! wait for it, so it could leave with writes that it has acknowledged.
 
 use super::last_copies::Outdated;
 use super::own_disk::{DiskReports, DiskVerdict};
@@ -40,8 +40,8 @@ const RETRY_AFTER_MS: u32 = 50;
 /// The node's progress in joining the cluster since it booted.
 pub(super) struct JoinState {
     service: Service,
-    /// Whether the metadata says that this member has lost its disk, and lists no new one.
-    is_absent: bool,
+    /// Whether the change in progress removes this member as lost.
+    is_lost_leaver: bool,
     /// The progress of reading the stored member records.
     read: ReadProgress,
     /// The tick at boot. If this disk is current, no member knows a higher tick from an earlier boot.
@@ -94,7 +94,7 @@ impl JoinState {
     pub(super) fn booted(tick: u64) -> JoinState {
         JoinState {
             service: Service::Joining,
-            is_absent: false,
+            is_lost_leaver: false,
             read: ReadProgress::Needed,
             booted_tick: tick,
             answered: BTreeSet::new(),
@@ -293,7 +293,7 @@ impl Membership {
             DiskVerdict::Undisputed => {}
         }
         if self.join_state.service == Service::AwaitingListing {
-            return self.serve_unless_absent(ctx);
+            return self.serve_unless_removed(ctx);
         }
         if !self.join_state.is_joining() || !self.join_state.has_read_records() || !self.identity.is_durable()
         {
@@ -310,14 +310,14 @@ impl Membership {
             && self.join_state.catalog == CatalogCheck::Equal
             && (!self.join_state.recognised.is_empty() || all_answered);
         if is_alone || is_known || timeout_is_over {
-            self.serve_unless_absent(ctx);
+            self.serve_unless_removed(ctx);
         }
     }
 
-    /// Records whether the metadata counts this member as absent. An empty disk may serve before it learns that.
-    pub(super) fn follow_absence(&mut self, ctx: &mut StepContext, layout: &Layout) {
-        self.join_state.is_absent = layout.awaits_listing(self.own.node);
-        if self.join_state.is_absent && self.is_serving() {
+    /// Stops serving while this member is being removed as lost.
+    pub(super) fn follow_own_removal(&mut self, ctx: &mut StepContext, layout: &Layout) {
+        self.join_state.is_lost_leaver = layout.is_lost_leaver(self.own.node);
+        if self.join_state.is_lost_leaver && self.is_serving() {
             self.join_state.service = Service::AwaitingListing;
             // The lost disk itself is never listed. It is given up, which has its own notice.
             if layout.lost.get(&self.own.node) != Some(&self.identity.now().disk) {
@@ -326,8 +326,8 @@ impl Membership {
         }
     }
 
-    fn serve_unless_absent(&mut self, ctx: &mut StepContext) {
-        if self.join_state.is_absent {
+    fn serve_unless_removed(&mut self, ctx: &mut StepContext) {
+        if self.join_state.is_lost_leaver {
             if self.join_state.is_joining() {
                 ctx.effects.push(Effect::Notice(Notice::AwaitingListing));
             }

@@ -4,7 +4,7 @@
 //! two is behind. Such a link carries only metadata.
 
 use super::detector::Detector;
-use super::{Membership, Peer};
+use super::{Action, Membership, Peer};
 use crate::base::id::NodeId;
 use crate::base::ring::{PlanVersion, RingNode};
 use crate::model::catalog::Protocol;
@@ -40,7 +40,7 @@ impl Membership {
         if !self.is_member && self.has_joined() {
             self.join_state.stop_serving();
         }
-        self.follow_absence(ctx, layout);
+        self.follow_own_removal(ctx, layout);
         let gone: Vec<NodeId> =
             self.peers.keys().copied().filter(|peer| layout.nodes().all(|node| node != *peer)).collect();
         gone.into_iter().for_each(|node| self.remove_peer(node));
@@ -73,7 +73,10 @@ impl Membership {
         let detector = Detector::since(self.time.local_ms());
         let peer = self.peers.entry(node).or_insert_with(|| Peer { detector, ..Peer::default() });
         peer.datacenter = role.datacenter;
-        peer.awaits_listing = layout.awaits_listing(node);
+        let was_lost_leaver = std::mem::replace(&mut peer.is_lost_leaver, layout.is_lost_leaver(node));
+        if was_lost_leaver && !peer.is_lost_leaver && self.links.contains(&node) {
+            self.actions.push(Action::Reachable(node));
+        }
         (peer.is_invited, peer.is_candidate) =
             (admission == Admission::Invited, admission != Admission::Member);
         if let Some(NonMember { boot_id, protocol, is_linked }) = self.peer.remove(&node) {

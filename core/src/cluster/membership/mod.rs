@@ -166,8 +166,8 @@ struct Peer {
     is_invited: bool,
     /// Whether the member has yet to be added by a membership change.
     is_candidate: bool,
-    /// Whether the member has lost its disk, and the metadata lists no new one.
-    awaits_listing: bool,
+    /// Whether the member is being removed as lost, and therefore serves no keys.
+    is_lost_leaver: bool,
     /// The member's boot id that is stored on this node's disk.
     stored_boot_id: Option<u64>,
     /// The member's boot id that is being written.

@@ -30,10 +30,11 @@ impl Membership {
     /// Returns whether data messages can reach `node`. No other node is reachable while this one does not
     /// serve.
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
-        node == self.own.node || (self.is_serving() && self.is_in_contact(node))
+        let serves = || self.peers.get(&node).is_some_and(|peer| !peer.is_lost_leaver);
+        node == self.own.node || (self.is_serving() && self.is_in_contact(node) && serves())
     }
 
-    /// Like [`Membership::is_reachable`], but for the metadata log, which a node uses before its disk is listed.
+    /// Like [`Membership::is_reachable`], but for the metadata log, in which a lost leaver takes part too.
     pub(crate) fn is_in_contact(&self, node: NodeId) -> bool {
         let is_heard =
             || self.peers.get(&node).is_some_and(|peer| peer.detector.state() != MemberState::Down);
@@ -83,14 +84,14 @@ impl Membership {
     }
 
     /// Returns whether a peer's data messages count: the process on the link was verified, runs on the disk
-    /// that this node knows for the member, and was not forgotten (R16). A lost member's new disk must also be
-    /// listed, because it may serve without knowing of the loss.
+    /// that this node knows for the member, and was not forgotten (R16). Those of a lost leaver never count,
+    /// because it may serve without knowing of its removal.
     pub(crate) fn may_send_data(&self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get(&node) else { return false };
         let Some(entry) = &peer.entry else { return false };
         peer.verified_boot_id == Some(entry.boot_info.boot_id)
             && self.lost.get(&node) != Some(&entry.boot_info.disk)
-            && !peer.awaits_listing
+            && !peer.is_lost_leaver
     }
 
     /// Returns the newest protocol that a peer announced in its handshake.

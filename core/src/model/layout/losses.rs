@@ -84,10 +84,11 @@ impl Layout {
         self.nodes().filter(|node| self.is_absent(*node) && !self.is_invited(*node))
     }
 
-    /// Returns whether a member must not serve until its new disk is listed.
-    pub(crate) fn awaits_listing(&self, node: NodeId) -> bool {
-        // Migrated metadata lists no disks yet, and may name a loss that was repaired long ago.
-        !self.disks.is_empty() && self.is_absent(node) && self.has(node) && !self.is_invited(node)
+    /// Returns whether the change in progress removes a lost member. Such a member must not serve until its new disk is
+    /// listed, because the change does not wait for it.
+    pub(crate) fn is_lost_leaver(&self, node: NodeId) -> bool {
+        let is_removed = self.moving.as_ref().is_some_and(|moving| moving.leavers.contains(&node));
+        is_removed && self.is_absent(node) && !self.is_invited(node)
     }
 
     fn service(&self, ring: &Ring, primaries: &[NodeId]) -> Service {

@@ -252,40 +252,73 @@ fn a_lost_joiner_is_removed_by_an_abort() {
     assert_eq!(values(&cluster.get(0, Level::All)), [(KEYS - 1).to_string()]);
 }
 
-/// Returns three members, of which n2 was declared lost and runs on a new disk. It receives no votes, so it cannot
-/// have that disk listed.
-fn with_unlisted_disk() -> Cluster {
+/// Returns three members, of which n2 is down and was declared lost.
+fn with_lost_member() -> Cluster {
     let mut cluster = filled(3);
     kill(&mut cluster, &[2]);
     commit(&mut cluster, vec![Edit::Lose(name(2))]);
+    cluster
+}
+
+/// Starts n2 on a new disk. It receives no votes, so it cannot have that disk listed.
+fn boot_unlisted(cluster: &mut Cluster) {
     cluster.holds =
         |to, message| to == 2 && matches!(message, Message::Consensus(ConsensusMessage::Vote { .. }));
     cluster.disks[2].clear();
     cluster.boot(2);
     cluster.run_for(5_000);
-    assert!(layout(&cluster).is_absent(cluster.id(2)));
+    assert!(layout(cluster).is_absent(cluster.id(2)));
+}
+
+#[test]
+fn an_unlisted_disk_counts_for_writes() {
+    let mut cluster = with_lost_member();
+    kill(&mut cluster, &[1]);
+    boot_unlisted(&mut cluster);
+    for node in [0, 2] {
+        cluster.wrote(node, Level::Quorum, "without a majority of the voters", Basis::Blind);
+    }
+}
+
+#[test]
+fn a_lost_leaver_hands_over_its_writes() {
+    let mut cluster = with_lost_member();
+    boot_unlisted(&mut cluster);
+    cluster.key = "only on n2".into();
+    cluster.isolate(2);
+    cluster.wrote(2, Level::One, "kept", Basis::Blind);
+    commit(&mut cluster, vec![Edit::Leave(name(2))]);
+    cluster.blocked_links.clear();
+    cluster.run_for(30_000);
+    assert_eq!(layout(&cluster).phase(), Some(Phase::Settled));
+    assert_eq!(cluster.notices.iter().filter(|notice| **notice == Notice::AwaitingListing).count(), 1);
+
+    cluster.release();
+    until(&mut cluster, None);
+    cluster.run_for(2_000);
+    assert_eq!(cluster.left, [2]);
+    assert_eq!(stored(&cluster, 2), 0);
+    assert_eq!(values(&cluster.get(0, Level::All)), ["kept"]);
+}
+
+/// Returns three members, of which n0 has begun to remove n2 as lost. The nodes that are not `informed` still count n2.
+fn with_lost_leaver(informed: &[usize]) -> Cluster {
+    let mut cluster = filled(3);
+    cluster.holds = |_, message| matches!(message, Message::Consensus(_));
+    let mut metadata = cluster.nodes[0].metadata().clone();
+    metadata.layout.lose(cluster.id(2), DiskId(1));
+    metadata.layout = metadata.layout.edited(&[Edit::Leave(name(2))], cluster.now, |_| None).unwrap();
+    for node in informed {
+        cluster.nodes[*node].enter_membership(cluster.now, &mut Vec::new(), |membership, ctx| {
+            membership.follow(ctx, &metadata)
+        });
+    }
     cluster
 }
 
 #[test]
-fn a_lost_member_serves_once_it_is_listed() {
-    let mut cluster = with_unlisted_disk();
-    assert!(!cluster.nodes[2].accepts_requests());
-    assert_eq!(cluster.notices.iter().filter(|notice| **notice == Notice::AwaitingListing).count(), 1);
-    cluster.release();
-    cluster.run_for(30_000);
-    assert_eq!(stored(&cluster, 2), KEYS);
-    reads_all(&mut cluster, 2, Level::All);
-}
-
-#[test]
-fn an_unlisted_disk_counts_for_no_write() {
-    let mut cluster = filled(3);
-    // Only n0 learns that n2 has lost an earlier disk.
-    cluster.holds = |_, message| matches!(message, Message::Consensus(_));
-    let mut next = cluster.nodes[0].metadata().layout.clone();
-    next.lose(cluster.id(2), DiskId(1));
-    cluster.decree(0, |decree| decree.layout = Some(next));
+fn a_lost_leaver_counts_for_no_write() {
+    let mut cluster = with_lost_leaver(&[0]);
     assert!(cluster.nodes[2].accepts_requests());
     let outcome = cluster.put(0, Level::All, "unlisted", Basis::Blind);
     assert!(matches!(outcome, Outcome::Failed(_)), "{outcome:?}");
@@ -293,21 +326,21 @@ fn an_unlisted_disk_counts_for_no_write() {
 }
 
 #[test]
-fn an_unlisted_leaver_takes_no_keys() {
-    let mut cluster = with_unlisted_disk();
-    cluster.wrote(0, Level::Quorum, "before", Basis::Blind);
-    commit(&mut cluster, vec![Edit::Leave(name(2))]);
-    cluster.wrote(0, Level::Quorum, "meanwhile", Basis::Blind);
-    assert_eq!(stored(&cluster, 2), 0);
-    until(&mut cluster, None);
-    cluster.run_for(2_000);
-    assert_eq!(cluster.left, [2]);
-    assert_eq!(stored(&cluster, 2), 0);
+fn no_write_is_forwarded_to_a_lost_leaver() {
+    let mut cluster = with_lost_leaver(&[0, 1, 2]);
+    assert!(!cluster.nodes[2].accepts_requests());
+    // A conditional write goes to the key's first primary, which is n2 for a third of the keys.
+    for key in 0..KEYS {
+        cluster.key = key.to_string().into();
+        let context = cluster.get(0, Level::Quorum).context;
+        cluster.wrote(0, Level::Quorum, "new", Basis::Unchanged(context));
+    }
 }
 
 #[test]
 fn an_unlisted_member_can_recover_the_log() {
-    let mut cluster = with_unlisted_disk();
+    let mut cluster = with_lost_member();
+    boot_unlisted(&mut cluster);
     kill(&mut cluster, &[1]);
     cluster.held.clear();
     cluster.release();

@@ -32,8 +32,8 @@ impl Driver {
                 tracing::info!(recognised, "joined");
             }
             Notice::AwaitingListing => tracing::warn!(
-                "this node was declared lost or forgotten, and serves no keys until a majority of the \
-                 voters has listed its new disk; if that takes long, see `merganser cluster status`"
+                "this node is being removed as lost, and serves no keys until a majority of the voters has \
+                 listed its new disk; if that takes long, see `merganser cluster status`"
             ),
             Notice::Rebuilt => tracing::info!("refilled"),
             Notice::NameInUse { by, rival } => {

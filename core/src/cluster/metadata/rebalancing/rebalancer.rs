@@ -174,13 +174,13 @@ impl MetadataService {
             }
             Phase::Settled => {}
         }
-        // A lost member's new disk may have keys before it is listed: it was restored, served before it learned of
-        // the loss, or runs an older release. Tombstone GC does not ask that member about keys outside its new
-        // scopes. A node that is invited under a former name has none, and cannot be declared lost.
+        // A lost member's new disk is sent keys before it is listed. Tombstone GC does not ask that member about keys
+        // outside its new scopes. A node that is invited under a former name is sent none, and cannot be declared
+        // lost. A leaver hands its keys over if it runs, but its removal must not depend on it.
         let is_back = |(node, lost): &(&NodeId, &DiskId)| {
             layout.is_absent(**node)
                 && !layout.is_invited(**node)
-                && !layout.is_leaving(**node)
+                && !(layout.is_leaving(**node) && membership.is_down(**node))
                 && membership.has_replaced(**node, **lost)
         };
         if layout.phase() == Some(Phase::Settled) {
