@@ -313,17 +313,20 @@ impl Link {
         *self.time.lock().await = None;
     }
 
-    async fn fetch_time(&self) -> Result<NodeTime, Error> {
+    /// Calls `Now`. The outer error means that a new link got no response within the connect timeout.
+    async fn call_now(&self) -> Result<Result<tonic::Response<v1::NowReply>, Status>, Error> {
         let mut kv = self.kv();
         let asked = kv.now(v1::NowRequest {});
-        let reply = if self.has_answered() {
-            asked.await
-        } else {
-            // The other end may accept connections and never respond.
-            let silent = |_| Err(Status::unavailable("connection accepted, but no response received"));
-            tokio::time::timeout(self.connect_timeout, asked).await.unwrap_or_else(silent)
-        };
-        let reply = reply.map_err(|status| self.not_sent(&status))?;
+        if self.has_answered() {
+            return Ok(asked.await);
+        }
+        // The other end may accept connections and never respond.
+        let silent = |_| self.not_sent(&Status::unavailable("connection accepted, but no response received"));
+        tokio::time::timeout(self.connect_timeout, asked).await.map_err(silent)
+    }
+
+    async fn fetch_time(&self) -> Result<NodeTime, Error> {
+        let reply = self.call_now().await?.map_err(|status| self.not_sent(&status))?;
         let time = NodeTime::new(reply.into_inner());
         *self.last_time.lock() = time;
         time.ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
@@ -337,8 +340,7 @@ impl Link {
         if self.has_answered() {
             return Ok(());
         }
-        let reply = self.kv().now(v1::NowRequest {}).await;
-        match reply {
+        match self.call_now().await? {
             // Only a local error has a source. Any other is a response, so the connection works.
             Err(status) if std::error::Error::source(&status).is_some() => Err(self.not_sent(&status)),
             _ => Ok(()),
