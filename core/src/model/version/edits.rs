@@ -38,7 +38,7 @@ impl EditId {
     }
 
     /// Identifies a patch or an update. Two equal ones are different edits unless they have the same request id.
-    pub(crate) fn of_patch(request_id: RequestId, fingerprint: u64) -> EditId {
+    pub(crate) fn of_request(request_id: RequestId, fingerprint: u64) -> EditId {
         EditId::hash(&request_id.0, fingerprint)
     }
 

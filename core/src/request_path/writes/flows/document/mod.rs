@@ -234,7 +234,7 @@ impl Document {
 fn edit_id(cx: &FlowContext) -> Option<EditId> {
     let attempt = cx.write.attempt?;
     if cx.write.is_patch() || cx.write.merge_options().update.is_some() {
-        return (!attempt.id.is_assigned()).then(|| EditId::of_patch(attempt.id, attempt.identity));
+        return (!attempt.id.is_assigned()).then(|| EditId::of_request(attempt.id, attempt.identity));
     }
     let fingerprint = if !mutant!(cx.ctx, SameBaseIsResend) { attempt.fingerprint } else { 0 };
     Some(EditId::of_put(cx.write.parent(), fingerprint))
