@@ -21,7 +21,8 @@ export interface GatewayOptions {
 export interface YjsGatewayOptions extends GatewayOptions {
   /**
    * All the updates from which new documents may start, or `[]` if there are none. Any other content then identifies
-   * the copies of a deleted document. Default: content without a known author may be a template.
+   * the copies of a deleted document. Omitting it causes a warning: content without a known author may then be a
+   * template, so a copy that has only such content is stored again.
    */
   templates?: readonly Uint8Array[];
 }

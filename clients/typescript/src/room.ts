@@ -16,6 +16,9 @@ const LOAD_MS = 20_000;
 const FLUSH_MS = 10_000;
 /** A forgotten client becomes known again when it changes or renews its presence. */
 const ANNOUNCED_MAX = 256;
+const UNDECLARED_TEMPLATES =
+  "the option `templates` is missing, so a browser's offline copy can pass for a template and bring a deleted " +
+  "document back; pass `templates: []` if new documents start empty";
 
 /** A gateway with its rooms. */
 export class Rooms extends Gateway {
@@ -26,7 +29,8 @@ export class Rooms extends Gateway {
 
   constructor(options: YjsGatewayOptions) {
     super(options);
-    if (options.templates !== undefined) this.templateIds = clientsOfTemplates(options.templates);
+    if (options.templates === undefined) process.emitWarning(UNDECLARED_TEMPLATES, "MerganserWarning");
+    else this.templateIds = clientsOfTemplates(options.templates);
   }
 
   /** Returns a room for the document of `awareness`. It lasts until the document is destroyed, or `onEnd` is called. */

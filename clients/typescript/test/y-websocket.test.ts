@@ -152,6 +152,15 @@ test("templates must be updates", async (t) => {
   }
 });
 
+test("undeclared templates cause a warning", async (t) => {
+  const options = await new RoomNode().connect(t);
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
+  await new YWebsocketAdapter({ ...options, templates: [] }).close();
+  assert.equal(warn.mock.callCount(), 0);
+  await new YWebsocketAdapter(options).close();
+  assert.match(String(warn.mock.calls[0].arguments[0]), /`templates`/);
+});
+
 test("an author is recognized although its presence was missed", async (t) => {
   const node = new RoomNode();
   const first = await gateway(t, node);

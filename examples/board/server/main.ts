@@ -52,7 +52,7 @@ const server = new Server({
   address: ADDRESS,
   port: Number(PORT),
   quiet: true,
-  extensions: [new MerganserExtension({ documents, relay })],
+  extensions: [new MerganserExtension({ documents, relay, templates: [] })],
   websocketOptions: { verifyClient: ({ req }: { req: IncomingMessage }) => isOwnPage(req.headers) },
 });
 

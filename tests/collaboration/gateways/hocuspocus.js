@@ -7,7 +7,7 @@ const db = await connect(process.argv[2]);
 const server = new Server({
   address: HOST,
   port: 0,
-  extensions: [new MerganserExtension({ documents: db.keyspace("yjs"), relay: db.keyspace("relay") })],
+  extensions: [new MerganserExtension({ documents: db.keyspace("yjs"), relay: db.keyspace("relay"), templates: [] })],
   async onAuthenticate({ token, connectionConfig }) {
     const { readOnly = false, expiresAt } = rightsOf(token);
     connectionConfig.readOnly = readOnly;
