@@ -40,6 +40,7 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    feed (consumers follow change feeds, in every policy and with all faults),
                    isolations (coordinators are cut off while they store writes, and clients retry elsewhere),
                    json (clients edit, delete and recreate json-merge documents, through isolations and partitions)
+  --each-profile   with --seeds: consecutive seeds take turns among all profiles and ordinary runs
   --seed S         run only this seed
   --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step
@@ -63,6 +64,7 @@ struct Arguments {
     from: Option<u64>,
     ops: Option<u64>,
     profile: Option<Profile>,
+    each_profile: bool,
     seed: Option<u64>,
     options: Option<String>,
     trace: bool,
@@ -89,6 +91,7 @@ fn arguments() -> anyhow::Result<Option<Arguments>> {
             "--from" => parsed.from = Some(value()?.parse()?),
             "--ops" => parsed.ops = Some(value()?.parse()?),
             "--profile" => parsed.profile = Some(Profile::of_name(&value()?)?),
+            "--each-profile" => parsed.each_profile = true,
             "--seed" => parsed.seed = Some(value()?.parse()?),
             "--options" => parsed.options = Some(value()?),
             "--trace" => parsed.trace = true,
@@ -157,7 +160,13 @@ fn cost(count: u32) -> anyhow::Result<bool> {
 }
 
 fn draw(arguments: &Arguments, seed: u64, ops: u64) -> Options {
-    arguments.profile.map_or_else(|| Options::from_seed(seed, ops), |profile| profile.options(seed, ops))
+    let mut profile = arguments.profile;
+    if arguments.each_profile {
+        // The turn after the last profile is an ordinary run.
+        let turn = seed % (Profile::ALL.len() as u64 + 1);
+        profile = Profile::ALL.get(turn as usize).copied();
+    }
+    profile.map_or_else(|| Options::from_seed(seed, ops), |profile| profile.options(seed, ops))
 }
 
 fn single(arguments: &Arguments, ops: u64) -> anyhow::Result<Option<Options>> {
