@@ -128,6 +128,7 @@ export class Replica {
     if (status.heads.length === 0 && status.unresolved !== undefined) throw new Unresolved(status.unresolved);
     if (status.heads.length > 0) {
       this.#context = status.context;
+      this.#identity.noteSeen({ ids: HISTORY, context: status.context });
       this.#identity.noteStored(HISTORY);
     } else if (await this.#identity.check({ ids: HISTORY, context: this.#context })) {
       throw new NotFound("the document was deleted");

@@ -72,6 +72,8 @@ export class Identity {
   #record = NO_RECORD;
   #generation: number | undefined;
   #hasTemplate = false;
+  /** The first stored content with a mark. The key may be deleted before the record has that mark. */
+  #first: Seen | undefined;
   #isRecordDue = false;
   #recording: Promise<void> | undefined;
 
@@ -113,6 +115,11 @@ export class Identity {
     if (this.#hasTemplate) this.#recordSoon();
   }
 
+  /** Takes note of ids that the key holds, with the context of the write or read that showed them. */
+  noteSeen(seen: Seen): void {
+    if (this.#marksOf(seen.ids, []).length > 0) this.#first ??= seen;
+  }
+
   /** Records any new marks in the background, because a save must not depend on the relay. */
   noteStored(ids: number[]): void {
     const { live } = this.#record;
@@ -128,7 +135,11 @@ export class Identity {
 
   async #finish(): Promise<void> {
     await this.#recording;
-    if (this.#generation !== undefined) await this.check();
+    if (this.#generation !== undefined) await this.#recordMarks();
+  }
+
+  async #recordMarks(): Promise<void> {
+    await this.check(this.#record.live.length === 0 ? this.#first : undefined);
   }
 
   #recordSoon(): void {
@@ -139,7 +150,7 @@ export class Identity {
   async #recordWhileDue(): Promise<void> {
     while (this.#isRecordDue) {
       this.#isRecordDue = false;
-      await this.check().catch(this.#report);
+      await this.#recordMarks().catch(this.#report);
     }
     this.#recording = undefined;
   }
@@ -155,11 +166,9 @@ export class Identity {
     const record = { ...before, hasTemplate: this.#hasTemplate };
 
     // The room's own read also covers a document whose record is lost or not written yet.
-    const since = seen && (await this.#readSince(seen));
-    const isLost = seen && since && since.unresolved === undefined && isGone(since, seen.ids);
+    const lost = seen && (await this.#lostMarks(seen, before));
     await this.#compare(record);
-    if (isLost) {
-      const lost = this.#marksOf(seen.ids, []).filter((mark) => !holds(since.ids, mark));
+    if (lost) {
       record.deleted = distinct([...record.deleted, ...lost]);
       record.generation = Math.max(record.generation, this.generation + 1);
     }
@@ -169,7 +178,30 @@ export class Identity {
     // Marks that the relay lacks are recorded after the next save.
     this.#record = isWritten ? record : { ...record, live: before.live };
     this.#generation ??= record.generation;
-    return seen !== undefined && (isLost === true || this.isDeletedCopy(seen.ids));
+    return seen !== undefined && (lost !== undefined || this.isDeletedCopy(seen.ids));
+  }
+
+  /** If the key was provably deleted after `seen`, returns the marks that it has lost. There may be none. */
+  async #lostMarks(seen: Seen, record: IdentityRecord): Promise<Mark[] | undefined> {
+    if (!seen.context?.length) return undefined;
+    const marks = this.#marksOf(seen.ids, []);
+    const since = await this.#readSince(seen);
+    if (since) {
+      if (since.unresolved !== undefined || !isGone(since, seen.ids)) return undefined;
+      return marks.filter((mark) => !holds(since.ids, mark));
+    }
+    // The comparison of the record covers a document that it knows, and needs all primaries only once.
+    if ([...record.live, ...record.deleted].some((mark) => holds(seen.ids, mark))) return undefined;
+    const state = await this.#confirmAbsence(marks, await this.#read());
+    return state.unresolved === undefined && lacksAll(state.ids, marks) ? marks : undefined;
+  }
+
+  /**
+   * Reads all primaries if a state lacks all marks. Either the tombstone was collected, or the replicas with the
+   * document are unreachable.
+   */
+  async #confirmAbsence(marks: Mark[], state: KeyState): Promise<KeyState> {
+    return lacksAll(state.ids, marks) ? this.#read({ read: "all", strict: true }) : state;
   }
 
   /** Fails only with `Changed`, because a cluster that takes no writes can still serve documents. */
@@ -198,10 +230,9 @@ export class Identity {
         state = since;
         isProven = isGone(since, record.live.flat());
         isRestored = since.isReplaced && holdsAny(since.ids, record.deleted.flat());
-      } else if (record.live.length > 0 && !record.live.some(isHeld)) {
-        // Either the tombstone was collected, or the replicas with the document are unreachable.
-        state = await this.#read({ read: "all", strict: true });
-        isProven = !record.live.some(isHeld);
+      } else {
+        state = await this.#confirmAbsence(record.live, state);
+        isProven = lacksAll(state.ids, record.live);
       }
     }
     if (state.unresolved !== undefined) return;
@@ -253,6 +284,11 @@ export class Identity {
 /** Returns whether the document that had these ids is gone. A backup may hold an older version, with only some of them. */
 function isGone(state: LaterState, ids: number[]): boolean {
   return state.isReplaced ? !holdsAny(state.ids, ids) : !holds(state.ids, ids);
+}
+
+/** Returns whether there are marks, and a document with these ids holds none of them. */
+function lacksAll(ids: number[], marks: Mark[]): boolean {
+  return marks.length > 0 && !marks.some((mark) => holds(ids, mark));
 }
 
 function holdsAny(ids: number[], wanted: number[]): boolean {

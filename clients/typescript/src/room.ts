@@ -91,6 +91,7 @@ export class Room {
       isRelayed: (origin) => origin instanceof Relayed,
       isRemoved: (ids, context) => this.#identity.check({ ids, context }),
       onRemoved: () => void this.close(REMOVED),
+      onWritten: (ids, context) => this.#identity.noteSeen({ ids, context }),
       onError: (error) => {
         gateway.report(error, name);
         if (this.#remote.status === "closed") void this.close(UNAVAILABLE);

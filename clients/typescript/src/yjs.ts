@@ -56,6 +56,8 @@ export interface YjsRemoteOptions {
   isRemoved?: (clients: number[], context: Uint8Array | undefined) => Promise<boolean>;
   /** @internal */
   onRemoved?: () => void;
+  /** @internal Gets the clients whose first edits a write has stored, and the context of its reply. */
+  onWritten?: (clients: number[], context: Uint8Array) => void;
 }
 
 export interface YjsWaitOptions {
@@ -495,6 +497,7 @@ export class YjsRemote {
       this.#stored.bytes += growthOf(this.#stored.missing(written));
       this.#stored.add(written);
       if (!this.#seen) this.#recordSeen(reply.context);
+      this.#options.onWritten?.(this.#written.structs.startedClients(), reply.context);
     }
   }
 

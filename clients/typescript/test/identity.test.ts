@@ -105,6 +105,16 @@ test("an open room needs no record", async (t) => {
   assert.ok((await open()).isDeletedCopy([ADA]));
 });
 
+for (const [name, change, isDeleted] of CASES) {
+  test(`a first write is ${isDeleted ? "refused" : "admitted"} after ${name} before its record`, async (t) => {
+    const { key, open, room } = await start(t, []);
+    room.noteSeen({ ids: [ADA, BEN], context });
+    Object.assign(key, { ids: [ADA, BEN] }, change);
+    await room.close();
+    assert.equal((await open()).isDeletedCopy([BEN]), isDeleted);
+  });
+}
+
 test("a template is no mark at any gateway", async (t) => {
   const { key, open, room } = await start(t, []);
   room.noteUnsaved([TEMPLATE]);

@@ -53,6 +53,19 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     assert.ok(await isRefused((await start(t, node, [])).open(copy)));
   });
 
+  for (const isCollected of [false, true]) {
+    test(`a delete just after the first save stays, ${isCollected ? "without" : "with"} its tombstone`, async (t) => {
+      const [node, update] = [new RoomNode(), updateWith("old")];
+      node.isCollected = isCollected;
+      node.afterSave = () => (node.state = undefined);
+      const first = await start(t, node, []);
+      first.open(docWith(update));
+      await until(() => !node.afterSave);
+      await first.stop();
+      assert.ok(await isRefused((await start(t, node, [])).open(docWith(update))));
+    });
+  }
+
   test("by default, the same messages may be a template", async (t) => {
     const [node, template] = [new RoomNode(), updateWith("old")];
     const first = await start(t, node);

@@ -33,6 +33,8 @@ export class RoomNode {
   isCollected = false;
   /** Runs once, just before the next save arrives. */
   beforeSave: (() => void) | undefined;
+  /** Runs once, just after the next save is stored. */
+  afterSave: (() => void) | undefined;
   /** How many more saves fail their condition although the key has a value. */
   refusals = 0;
   /** Answers a save with an outdated context. */
@@ -83,9 +85,14 @@ export class RoomNode {
           this.refusals--;
           return CHANGED;
         }
-        if (!this.cutOff.has(gateway)) return this.store(plugin.apply(this.state, op));
-        this.failedSaves++;
-        return this.saveFailure;
+        if (this.cutOff.has(gateway)) {
+          this.failedSaves++;
+          return this.saveFailure;
+        }
+        const reply = this.store(plugin.apply(this.state, op));
+        this.afterSave?.();
+        this.afterSave = undefined;
+        return reply;
       },
       get: () => holding(this.identity),
       put: ({ sortKey, value }) => {
