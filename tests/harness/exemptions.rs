@@ -104,12 +104,14 @@ pub enum Exemption {
     ReportFull,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.
     BaseNotSent,
-    /// P1, and "When readers get siblings" in documents.md: a client has built on an edit that was then lost with a disk.
+    /// P1, and "Limits" in documents.md: a client has built on an edit that was then lost with a disk.
     BaseLostWithDisk,
     /// documents.md, "When readers get siblings": two clients resolved the same siblings without a condition.
     ResolvedTwice,
-    /// ancestors.md, "Eras": a client's resolution began an era, which a concurrent write lacks.
+    /// ancestors.md, "Eras": a client's unconditional resolution began an era, which a concurrent write lacks.
     ResolutionBeganEra,
+    /// errors.md, `Stale`: a conditional put resolves siblings that build on writes which a node has not received.
+    ResolutionAhead,
     /// P2: a patch was retried while its document had an edit whose request had not arrived.
     RetriedPatchInDoubt,
 }

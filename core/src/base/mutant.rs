@@ -328,6 +328,8 @@ pub enum Mutant {
     BusyKeyKeepsAttempts,
     /// A long lineage begins a new era although another coordinator may be writing.
     EraDuringPartition,
+    /// A conditional put resolves siblings that only wait for writes from the other side of a network partition.
+    ResolvesWhileWaiting,
     /// A get returns a join that discards an edit before the conflict log has it.
     ShowsUnloggedJoin,
     /// A merge at write discards an edit without a log entry.

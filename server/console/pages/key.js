@@ -101,9 +101,9 @@ async function edit(key, state, settings) {
     if (isMerged && version && !isConflict(state)) {
       return reportMerge(key, await api.putWithBase(key, state.context, { ...version, content }, body, type.value));
     }
-    // Unlike a put, a resolution keeps the value's time of expiry.
+    // Unlike a put, a resolution keeps the value's time of expiry, and leaves siblings alone that wait for other writes.
     const write =
-      version && takesConditions(state.policy)
+      version && (takesConditions(state.policy) || settings?.merge === "write")
         ? api.resolve(key, { context: state.context, value_hex: toHex(body), content_type: type.value })
         : api.put(key, { body, ...putOptions(state.policy, type.value, version && state.context) });
     await finish(write, "Saved.");

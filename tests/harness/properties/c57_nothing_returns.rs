@@ -327,9 +327,11 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
                 && !other.lineage.contains(write.dot)
                 && !write.lineage.contains(other.dot)
         };
+        let is_unconditional_resolution =
+            edit.resolves_siblings && write.op.is_some_and(|op| !history.ops[op].is_conditional);
         if Exemption::ResolvedTwice
                 .applies_if(edit.resolves_siblings && ledger.stored.iter().any(is_concurrent_resolution))
-            || Exemption::ResolutionBeganEra.applies_if(edit.resolves_siblings && began_unshared_era(write))
+            || Exemption::ResolutionBeganEra.applies_if(is_unconditional_resolution && began_unshared_era(write))
             // A stub sends no base, and a client that has merged siblings has no single value to send.
             || Exemption::BaseNotSent.applies_if(lacks_base)
             || Exemption::EditResent.applies_if(write.duplicates(history).any(|other| other.op != write.op))

@@ -398,11 +398,24 @@ impl World {
     /// Returns whether an attempt is the retry of a patch without a context, and ran while a node had a version that
     /// builds on writes which it had not received.
     pub(super) fn is_patch_in_doubt(&self, attempt: usize) -> bool {
-        let Attempt { entry, request, .. } = &self.attempts[attempt];
-        let mut waits = self.history.ledger.awaited.iter().filter(|((key, _), _)| *key == entry.key);
+        let request = &self.attempts[attempt].request;
         matches!(&request.operation, Operation::Put { merge, basis: Basis::Unsaid, .. } if merge.patch.is_some())
             && request.retry_of_ms_ago.is_some()
-            && waits.any(|(_, (writes, at_us))| !writes.is_empty() || *at_us >= entry.begun_us)
+            && self.has_awaited_writes(attempt)
+    }
+
+    /// Like [`World::is_patch_in_doubt`], for a conditional put that resolves siblings.
+    pub(super) fn is_resolution_ahead(&self, attempt: usize) -> bool {
+        let (op, ledger) = (self.attempts[attempt].op, &self.history.ledger);
+        self.history.ops[op].is_conditional
+            && ledger.sent.get(&op).is_some_and(|edit| ledger.edits[edit].resolves_siblings)
+            && self.has_awaited_writes(attempt)
+    }
+
+    fn has_awaited_writes(&self, attempt: usize) -> bool {
+        let entry = &self.attempts[attempt].entry;
+        let mut waits = self.history.ledger.awaited.iter().filter(|((key, _), _)| *key == entry.key);
+        waits.any(|(_, (writes, at_us))| !writes.is_empty() || *at_us >= entry.begun_us)
     }
 
     /// Records which writes a node's versions build on, until it has received them.

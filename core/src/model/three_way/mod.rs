@@ -17,6 +17,7 @@ use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, Lineage, Past, Siblings};
 use bytes::Bytes;
+pub(crate) use replay::awaited_merges;
 use resends::Resends;
 use std::collections::BTreeMap;
 
@@ -24,7 +25,8 @@ use std::collections::BTreeMap;
 const INNER_CALLS_MAX: usize = 64;
 /// Once this many bytes of earlier values have been restored for one read, further bases are lost.
 const RESTORED_BYTES_MAX: usize = 32 << 20;
-const AWAITS_WRITES: &str = "a version builds on writes that have not arrived, as during a network partition";
+const AWAITS_WRITES: &str = "a version builds on writes that have not arrived, as during a network partition; \
+    wait for them, unless they were lost with a disk";
 
 /// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
 /// If the keyspace merges at write, the result is usually a single [`Base::Replay`] instead.
@@ -74,7 +76,13 @@ pub(crate) fn bases(
         mutant,
     };
     let bases = search.bases(lineages);
-    if search.must_wait && settings.merge_at_write {
+    // Nodes of earlier protocols pass the lost base to the plugin, and all nodes must get the same result.
+    let awaits_base = || {
+        bases.iter().any(Base::is_lost)
+            && !awaited_merges(state).is_empty()
+            && state.iter().any(|(_, version)| version.lists_requests())
+    };
+    if settings.merge_at_write && (search.must_wait || awaits_base()) {
         return postponed();
     }
     // A merge by common ancestors spans all joins since then. A conflict with a delete is logged in any case.
@@ -92,6 +100,11 @@ pub(crate) fn bases(
 /// Returns a replay that cannot start. A lost base would not do, because a plugin may merge without one.
 fn postponed() -> Vec<Base> {
     vec![Base::Replay { siblings: Vec::new(), bases: vec![Base::Lost], is_guess: false }]
+}
+
+/// Returns whether these bases say that the join waits for writes that have yet to arrive.
+pub(crate) fn is_postponed(bases: &[Base]) -> bool {
+    matches!(bases, [Base::Replay { siblings, .. }] if siblings.is_empty())
 }
 
 /// Returns whether two joins may have chosen different winners among the same edits. That takes a third coordinator.
@@ -225,10 +238,10 @@ pub fn fold<E>(
     bases: &[Base],
     merge: &mut impl FnMut(Base, &PluginSibling, &PluginSibling) -> Result<PluginAnswer, E>,
 ) -> Result<PluginAnswer, E> {
+    if is_postponed(bases) {
+        return Ok(PluginAnswer::Unresolved(AWAITS_WRITES.into()));
+    }
     if let [Base::Replay { siblings, bases, is_guess }] = bases {
-        if siblings.is_empty() {
-            return Ok(PluginAnswer::Unresolved(AWAITS_WRITES.into()));
-        }
         let mut answer = fold(siblings, bases, merge)?;
         if let PluginAnswer::Keep { report: Some(report), .. } = &mut answer {
             // The plugin cannot tell what a wrong base has undone, so the join must be logged whatever it reports.

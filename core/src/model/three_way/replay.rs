@@ -37,7 +37,7 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     let mut plans = steps::find(state, &pasts, &DotSet::new(), mutant);
     if plans.is_empty()
         && state.iter().any(|(_, version)| version.lists_requests())
-        && !awaits_merge(state, &pasts)
+        && awaited_merges(state).is_empty()
         && !mutant!(mutant, SuccessorNeedsBase)
     {
         plans = find_beside_deletes(state, &mut pasts, mutant);
@@ -125,12 +125,16 @@ fn may_undo_delete(version: &Past, all: &[Past]) -> bool {
     false
 }
 
-/// Returns whether a version follows a merge that has yet to arrive. A join without that merge would begin an era, and
-/// could then never be joined with it.
-fn awaits_merge(state: &Siblings, pasts: &[Past]) -> bool {
-    let known = state.seen_or_inherited();
-    let mut eras = pasts.iter().take(state.values().count()).map(|past| past.ancestors()[0].lineage.era);
-    eras.any(|era| matches!(era, Some(Era::Submitted { merge, .. }) if !known.contains(merge)))
+/// Returns the merges that a version follows, and that have yet to arrive. A join without them would begin an era, and
+/// could then never be joined with them.
+pub(crate) fn awaited_merges(state: &Siblings) -> DotSet {
+    let mut merges = DotSet::new();
+    for (dot, version) in state.values() {
+        if let Some(Era::Submitted { merge, .. }) = Lineage::of_version(*dot, version).era {
+            merges.join(&DotSet::only(merge));
+        }
+    }
+    merges.minus(&state.seen_or_inherited())
 }
 
 fn restore_base(pasts: &mut [Past], before: Before) -> Option<Base> {

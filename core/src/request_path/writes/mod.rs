@@ -46,6 +46,8 @@ mod shown_values;
 mod successors_test;
 #[cfg(test)]
 mod updates_test;
+#[cfg(test)]
+mod waiting_test;
 mod write_back;
 
 pub(crate) use issue::DotIssuer;

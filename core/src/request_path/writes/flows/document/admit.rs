@@ -42,6 +42,9 @@ impl Document {
                 read
             }));
         }
+        if let Some(read) = self.check_waiting_siblings(cx, state)? {
+            return Ok(Step::Read(read));
+        }
         let wall = cx.wall();
         let mut pasts = Vec::new();
         for (dot, version) in siblings.iter().filter(|(_, version)| !version.is_gone(wall)) {

@@ -13,6 +13,7 @@ mod admit;
 mod base;
 mod stages;
 mod successor;
+mod waiting;
 
 use super::{AppliedWrite, Change, FlowContext, Input, Read, Step, Write, plain};
 use crate::base::id::Millis;
@@ -32,6 +33,8 @@ pub(crate) struct Document {
     client_seen: DotSet,
     /// Whether all nodes have been read that could have the client's writes.
     has_searched: bool,
+    /// Whether the put has looked for the writes that the key's siblings wait for.
+    has_read_for_siblings: bool,
     stage: Stage,
 }
 
@@ -61,6 +64,7 @@ impl Document {
         Document {
             client_seen: write.seen(),
             has_searched: false,
+            has_read_for_siblings: false,
             stage: Stage::Admitting { has_read: write.condition.is_some() },
         }
     }
