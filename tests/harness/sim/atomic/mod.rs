@@ -97,7 +97,13 @@ impl World {
     pub(super) fn has_all_votes(&self) -> bool {
         let is_whole = |machine: &Machine| {
             machine.process.as_ref().is_some_and(|process| {
-                process.joined && !process.node.is_rebuilding() && !self.is_declared_lost(machine)
+                // A node learns only from the metadata that it had an earlier disk which no member remembers.
+                let listed = process.node.metadata().layout.disks.get(&machine.id);
+                let may_vote = listed.is_none_or(|disk| *disk == process.node.ledger().disk());
+                process.joined
+                    && !process.node.is_rebuilding()
+                    && !self.is_declared_lost(machine)
+                    && (may_vote || !self.options.is_atomic())
             })
         };
         !(self.options.is_atomic() || self.options.consumers > 0) || self.machines.inside().all(is_whole)
