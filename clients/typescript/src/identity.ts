@@ -72,7 +72,7 @@ export class Identity {
   #record = NO_RECORD;
   #generation: number | undefined;
   #hasTemplate = false;
-  /** The first stored content with a mark. The key may be deleted before the record has that mark. */
+  /** The first stored content with a mark, until the record has one. The key may be deleted before that. */
   #first: Seen | undefined;
   #isRecordDue = false;
   #recording: Promise<void> | undefined;
@@ -117,7 +117,7 @@ export class Identity {
 
   /** Takes note of ids that the key holds, with the context of the write or read that showed them. */
   noteSeen(seen: Seen): void {
-    if (this.#marksOf(seen.ids, []).length > 0) this.#first ??= seen;
+    if (this.#record.live.length === 0 && this.#marksOf(seen.ids, []).length > 0) this.#first ??= seen;
   }
 
   /** Records any new marks in the background, because a save must not depend on the relay. */
@@ -139,7 +139,8 @@ export class Identity {
   }
 
   async #recordMarks(): Promise<void> {
-    await this.check(this.#record.live.length === 0 ? this.#first : undefined);
+    await this.check(this.#first);
+    if (this.#record.live.length > 0) this.#first = undefined;
   }
 
   #recordSoon(): void {
@@ -190,6 +191,8 @@ export class Identity {
       if (since.unresolved !== undefined || !isGone(since, seen.ids)) return undefined;
       return marks.filter((mark) => !holds(since.ids, mark));
     }
+    // After a sloppy write, only fallback replicas may have the document.
+    if (!this.#gateway.documents.options({}).strict) return undefined;
     // The comparison of the record covers a document that it knows, and needs all primaries only once.
     if ([...record.live, ...record.deleted].some((mark) => holds(seen.ids, mark))) return undefined;
     const state = await this.#confirmAbsence(marks, await this.#read());

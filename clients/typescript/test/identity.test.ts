@@ -115,6 +115,16 @@ for (const [name, change, isDeleted] of CASES) {
   });
 }
 
+test("a template that is applied later is no mark", async (t) => {
+  const { key, open, room } = await start(t, [ADA]);
+  room.noteUnsaved([ADA, TEMPLATE]);
+  room.noteSeen({ ids: [TEMPLATE], context });
+  key.ids = [];
+  assert.ok(await room.check({ ids: [ADA, TEMPLATE], context }));
+  await room.close();
+  assert.ok(!(await open()).isDeletedCopy([TEMPLATE]));
+});
+
 test("a template is no mark at any gateway", async (t) => {
   const { key, open, room } = await start(t, []);
   room.noteUnsaved([TEMPLATE]);
