@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 const TRUNKS_MAX: usize = 3;
 /// How many versions are tried as the trunk before a guess is accepted.
 const EXACT_TRUNKS_MAX: usize = 16;
+/// How many of a trunk's earlier values are tried as the start.
+const STARTS_MAX: usize = 3;
 /// How often the versions are gone through. A step may depend on one that comes later in the order, and each edit with
 /// several copies takes up to two passes.
 const PASSES_MAX: usize = 256;
@@ -114,7 +116,7 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], deleted: &DotSet, mutant: O
     let needs_proof = winners_can_differ(state);
     let mut plans = Vec::new();
     for rules in preferred.into_iter().chain([basic]) {
-        let mut found = trunks.iter().find_map(|trunk| Replay::onto(&kept, rules, *trunk).into_plan());
+        let mut found = trunks.iter().find_map(|trunk| Replay::onto(&kept, rules, *trunk));
         if let Some(plan) = &mut found {
             for step in &mut plan.steps {
                 step.is_guess = needs_proof && (step.is_guess || !kept.proves(step, rules));
@@ -126,7 +128,7 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], deleted: &DotSet, mutant: O
             let exact = Rules { accepts: Accepts::Runs, ..rules };
             let mut candidates =
                 (0..versions.len()).filter(|trunk| *trunk < EXACT_TRUNKS_MAX || trunks.contains(trunk));
-            let plan = candidates.find_map(|trunk| Replay::onto(&kept, exact, trunk).into_plan());
+            let plan = candidates.find_map(|trunk| Replay::onto(&kept, exact, trunk));
             // A search that was cut short may have overlooked the copy of an edit that it should have chosen.
             plans.extend(plan.filter(|_| !kept.work.is_exhausted()));
         }
@@ -190,6 +192,27 @@ impl<'a> Kept<'a> {
     fn find(&self, lineage: &Lineage, version: usize) -> Option<Place> {
         let places = self.by_lineage.get(lineage)?;
         places.iter().find(|place| place.0 == version).or(places.first()).copied()
+    }
+
+    /// Returns the values from which a replay can start: the trunk or, if it has `postponed` writes, its last values
+    /// before them. There are several if it has joined them since, and the steps of only one may be kept.
+    fn starts(&self, trunk: usize, postponed: &[Dot]) -> Vec<Place> {
+        let is_early = |place| !postponed.iter().any(|dot| self.at(place).lineage.dots.contains(*dot));
+        let mut earliest = (trunk, 0);
+        if is_early(earliest) {
+            return vec![earliest];
+        }
+        let era = self.at(earliest).lineage.era;
+        let mut starts: Vec<Place> = Vec::new();
+        for &place in self.chains[trunk].iter().rev().filter(|place| self.at(**place).lineage.era == era) {
+            earliest = place;
+            let is_last =
+                || !starts.iter().any(|later| self.at(place).lineage.within(&self.at(*later).lineage));
+            if starts.len() < STARTS_MAX && is_early(place) && is_last() {
+                starts.push(place);
+            }
+        }
+        if starts.is_empty() { vec![earliest] } else { starts }
     }
 
     /// Returns whether what is kept indicates that the ends of a step differ only by the edits of its writes.
@@ -340,19 +363,13 @@ struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    /// Starts from the trunk or, if it has postponed writes, from its last value before them.
-    fn onto(kept: &'a Kept<'a>, rules: Rules<'a>, trunk: usize) -> Replay<'a> {
-        let mut start = (trunk, 0);
-        let era = kept.at(start).lineage.era;
-        let mut earlier = kept.chains[trunk].iter().rev().filter(|place| kept.at(**place).lineage.era == era);
-        while rules.postponed.iter().any(|dot| kept.at(start).lineage.dots.contains(*dot))
-            && let Some(place) = earlier.next()
-        {
-            start = *place;
-        }
-        let mut lineage = kept.at(start).lineage.clone();
-        lineage.dots.join(&kept.deleted);
-        Replay { kept, rules, start, steps: Vec::new(), lineage }
+    /// Returns the steps that add all other versions to this trunk, if they are kept.
+    fn onto(kept: &'a Kept<'a>, rules: Rules<'a>, trunk: usize) -> Option<Plan> {
+        kept.starts(trunk, rules.postponed).into_iter().find_map(|start| {
+            let mut lineage = kept.at(start).lineage.clone();
+            lineage.dots.join(&kept.deleted);
+            Replay { kept, rules, start, steps: Vec::new(), lineage }.into_plan()
+        })
     }
 
     /// Adds the steps of all versions. Returns `None` if one of them is no longer kept.
@@ -542,7 +559,7 @@ mod tests {
         let chains = vec![chain(&pasts, 0, pasts.len()), chain(&pasts, 1, pasts.len())];
         let kept = Kept { chains, ..Kept::of(&state, &pasts) };
         let rules = Rules { resends: &resends, postponed: &[], joined: &[], accepts: Accepts::Runs };
-        trunks.iter().any(|trunk| Replay::onto(&kept, rules, *trunk).into_plan().is_some())
+        trunks.iter().any(|trunk| Replay::onto(&kept, rules, *trunk).is_some())
     }
 
     #[test]
