@@ -99,6 +99,12 @@ export class AutomergeKey {
     }
   }
 
+  /** Stores a document without changes, and returns the context of the write. */
+  async create(): Promise<Buffer> {
+    const empty = Automerge.save(Automerge.init());
+    return (await patiently(undefined, (options) => this.#keyspace.apply(this.#key, empty, options))).context;
+  }
+
   /** Sends chunks as an operation if they fit in one, and else as a put. Returns once they are merged. */
   async write(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<void> {
     if (isOperation(chunks)) {
@@ -184,8 +190,8 @@ export class AutomergeKey {
     );
   }
 
-  #mustExist({ heads }: Status): boolean {
-    return this.#respectsDeletes && heads.length > 0;
+  #mustExist({ exists }: Status): boolean {
+    return this.#respectsDeletes && exists;
   }
 
   #query(path: string, options: Options | undefined): Promise<QueryResult> {

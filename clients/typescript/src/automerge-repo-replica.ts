@@ -14,8 +14,8 @@ const UNSAVED_BYTES_MAX = 32 << 10;
 const CHANGE_OPERATIONS_MAX = 200;
 /** Beyond this, a client gets the compressed document. A long history would overflow its socket at each reconnect. */
 const CHANGES_BYTES_MAX = 4 << 20;
-/** A name in automerge-repo is a random id that belongs to one document, so having any history is its only mark. */
-const HISTORY = [0];
+/** A name in automerge-repo is a random id that belongs to one document, so the key's existence is its only mark. */
+const EXISTS = 0;
 
 export interface ReplicaHandlers {
   /** Gets the changes that came from the cluster or from another gateway. */
@@ -46,7 +46,7 @@ export class Replica {
     this.#identity = new Identity(gateway, name, {
       read: async (options) => {
         const status = await this.#key.status(options);
-        return { ...status, ids: status.heads.length > 0 ? HISTORY : [] };
+        return { ...status, ids: status.exists ? [EXISTS] : [] };
       },
       isAuthor: () => false,
     });
@@ -126,12 +126,9 @@ export class Replica {
       throw new InvalidArgument(`the keyspace ${this.#keyspace.name} needs the plugin of release 0.1.3 or later`);
     }
     if (status.heads.length === 0 && status.unresolved !== undefined) throw new Unresolved(status.unresolved);
-    if (status.heads.length > 0) {
-      this.#context = status.context;
-      this.#identity.noteSeen({ ids: HISTORY, context: status.context });
-      this.#identity.noteStored(HISTORY);
-    } else if (await this.#identity.check({ ids: HISTORY, context: this.#context })) {
-      throw new NotFound("the document was deleted");
+    if (status.exists) this.#context = status.context;
+    if (!status.exists || !this.#identity.isRecorded) {
+      failIfDeleted(await this.#identity.check({ ids: [EXISTS], context: this.#context }));
     }
     if (!status.heads.every((hash) => this.has(hash))) {
       const incoming = await this.#key.fetch(this.#doc, this.#fetched, status);
@@ -170,6 +167,7 @@ export class Replica {
 
   /** Writes changes without applying them, and returns the first refusal. A `pull` brings those that were accepted. */
   async offer(changes: Change[], status: Status): Promise<Error | undefined> {
+    if (status.heads.length === 0) status = await this.#recordAnchor();
     // The cluster can only validate a change whose dependencies it has.
     const unstored = new Set([...this.#hashesSince(status.heads), ...this.#hashesSince(this.acknowledged)]);
     const dependencies = changes.flatMap((change) => change.dependencies);
@@ -185,9 +183,22 @@ export class Replica {
     this.#backend.free();
   }
 
+  /** Creates the document without changes, and records it. Returns the status on which its first changes are based. */
+  async #recordAnchor(): Promise<Status> {
+    const status = await this.pull();
+    const context = status.exists ? status.context : await this.#key.create();
+    this.#context = context;
+    failIfDeleted(await this.#identity.recordAnchor(EXISTS, context, []));
+    return { ...status, exists: true, context };
+  }
+
   #hashesSince(heads: Automerge.Heads): Set<string> {
     return new Set(this.#backend.getChangesMeta(heads).map(({ hash }) => hash));
   }
+}
+
+function failIfDeleted(isDeleted: boolean): void {
+  if (isDeleted) throw new NotFound("the document was deleted");
 }
 
 /** Explains why a read lacks a change that was written. A merge that is still pending is no refusal. */

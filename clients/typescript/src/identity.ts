@@ -2,6 +2,9 @@
 //
 // While a document exists, the relay records a few *marks* of it: ids that its key and its copies hold. Merges never
 // drop an id, so a key that provably lacks a mark was deleted. Without such proof, a document counts as live.
+//
+// The record precedes the first save. A gateway first stores an *anchor*, which is an id without content, and records
+// it with the authors of the unsaved edits. They count as deleted once the key has lost the anchor, and not before.
 
 import { isDeepStrictEqual } from "node:util";
 import { wait } from "./abort.js";
@@ -18,6 +21,7 @@ const RECORD_MS = 365 * 24 * 3_600_000;
 const LIVE_MARKS_MAX = 4;
 const DELETED_MARKS_MAX = 32;
 const MARK_IDS_MAX = 16;
+const AUTHORS_MAX = 16;
 const ATTEMPTS_MAX = 8;
 const CLOSE_MS = 10_000;
 
@@ -31,11 +35,13 @@ interface IdentityRecord {
   /** The context of a read that held the live marks, in base64. */
   context: string;
   deleted: Mark[];
-  /** Whether the first content had no known author, so that a new document may start with the same ids. */
-  hasTemplate: boolean;
+  /** The latest anchor. */
+  anchor?: number;
+  /** Marks of the copies that are older than the anchor. They prove nothing, because the key may never get them. */
+  authors: Mark[];
 }
 
-const NO_RECORD: IdentityRecord = { generation: 0, live: [], context: "", deleted: [], hasTemplate: false };
+const NO_RECORD: IdentityRecord = { generation: 0, live: [], context: "", deleted: [], authors: [] };
 
 /** The ids that a read found in the key. */
 export interface Seen {
@@ -52,6 +58,14 @@ export interface KeyState extends Seen {
 interface LaterState extends KeyState {
   /** Whether the keyspace may have been truncated, created again or restored in between. */
   isReplaced: boolean;
+  /** Whether the document of the earlier read was provably deleted. */
+  isGone: boolean;
+}
+
+/** A room's first save, before it is made. */
+interface FirstSave {
+  anchor: number;
+  authors: Mark[];
 }
 
 /** What depends on the document's library. */
@@ -71,11 +85,8 @@ export class Identity {
   readonly #stop = new AbortController();
   #record = NO_RECORD;
   #generation: number | undefined;
-  #hasTemplate = false;
-  /** The first stored content with a mark, until the record has one. The key may be deleted before that. */
-  #first: Seen | undefined;
-  #isRecordDue = false;
-  #recording: Promise<void> | undefined;
+  /** The deleted marks that the room has refused from its start. Only its server can have brought them in. */
+  #refused: number[] = [];
 
   constructor(gateway: Gateway, name: string, source: IdentitySource) {
     this.#gateway = gateway;
@@ -88,165 +99,153 @@ export class Identity {
     return this.#generation ?? this.#record.generation;
   }
 
+  /** Whether the relay has marks of a live document. */
+  get isRecorded(): boolean {
+    return this.#record.live.length > 0;
+  }
+
+  /** Returns whether a document with these ids holds the recorded anchor, so that it needs no other. */
+  isAnchored(ids: number[]): boolean {
+    return ids.some((id) => id === this.#record.anchor);
+  }
+
   /** Returns whether a copy with these ids would bring a deleted document back into one with the ids `present`. */
   isDeletedCopy(ids: number[], present: number[] = []): boolean {
-    const allowed = [...present, ...(this.#source.templateIds ?? [])];
-    return this.#record.deleted.some((mark) => holds([...ids, ...allowed], mark) && !holds(allowed, mark));
+    return this.#isDeletedIn(this.#record, ids, present);
+  }
+
+  /** Returns whether a room with these ids has admitted a copy before it learned of that copy's delete. */
+  hasDeletedCopy(ids: number[]): boolean {
+    return this.#isDeletedIn(this.#record, ids);
+  }
+
+  /** The first `check` of a room that admits copies. */
+  async open(seen?: Seen): Promise<boolean> {
+    try {
+      return await this.check(seen);
+    } catch (error) {
+      // A document can be read while its plugin answers no queries.
+      if (error instanceof Unresolved) return false;
+      throw error;
+    } finally {
+      this.#refused = this.#record.deleted.flat();
+    }
   }
 
   /** Brings the record up to date. Returns whether the key was deleted after the room's read `seen`. */
-  async check(seen?: Seen): Promise<boolean> {
+  check(seen?: Seen): Promise<boolean> {
+    return this.#update(seen);
+  }
+
+  /**
+   * Records an anchor that was stored with this context, and the authors among the room's `ids`. The room may save
+   * once this has succeeded, unless it returns that the anchor was deleted.
+   */
+  recordAnchor(anchor: number, context: Uint8Array, ids: number[]): Promise<boolean> {
+    const authors = ids.filter((id) => id !== anchor && this.#source.isAuthor(id)).slice(0, LIVE_MARKS_MAX);
+    return this.#update({ ids: [anchor], context }, { anchor, authors: authors.map((id) => [id]) });
+  }
+
+  /** Renews the record. Call this after the room's last write. It never fails. */
+  async close(): Promise<void> {
+    if (this.#generation !== undefined) {
+      const renewing = this.check().then(() => {}, this.#report);
+      await wait(CLOSE_MS, this.#stop.signal, renewing);
+    }
+    this.#stop.abort();
+  }
+
+  #isDeletedIn({ deleted }: IdentityRecord, ids: number[], present = this.#refused): boolean {
+    const allowed = [...present, ...(this.#source.templateIds ?? [])];
+    return deleted.some((mark) => holds([...ids, ...allowed], mark) && !holds(allowed, mark));
+  }
+
+  async #update(seen: Seen | undefined, first?: FirstSave): Promise<boolean> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       try {
-        return await this.#update(seen);
+        return await this.#tryUpdate(seen, first);
       } catch (error) {
-        // A document can be read while its plugin answers no queries.
-        if (error instanceof Unresolved && !seen) return false;
         if (!(error instanceof Changed)) throw error;
       }
     }
     throw new Unavailable("other gateways keep changing the document's record in the relay", false);
   }
 
-  /** Takes note of a template before it is stored, so that no gateway makes a mark of it. */
-  noteUnsaved(ids: Iterable<number>): void {
-    if (this.#hasTemplate || this.#record.live.length > 0) return;
-    this.#hasTemplate = [...ids].some((id) => !this.#source.isAuthor(id));
-    if (this.#hasTemplate) this.#recordSoon();
-  }
-
-  /** Takes note of ids that the key holds, with the context of the write or read that showed them. */
-  noteSeen(seen: Seen): void {
-    if (this.#record.live.length === 0 && this.#marksOf(seen.ids, []).length > 0) this.#first ??= seen;
-  }
-
-  /** Records any new marks in the background, because a save must not depend on the relay. */
-  noteStored(ids: number[]): void {
-    const { live } = this.#record;
-    if (this.#marksOf(ids, live).length > live.length) this.#recordSoon();
-  }
-
-  /** Call this after the room's last write. It never fails. */
-  async close(): Promise<void> {
-    const finishing = this.#finish().catch(this.#report);
-    await wait(CLOSE_MS, this.#stop.signal, finishing);
-    this.#stop.abort();
-  }
-
-  async #finish(): Promise<void> {
-    await this.#recording;
-    if (this.#generation !== undefined) await this.#recordMarks();
-  }
-
-  async #recordMarks(): Promise<void> {
-    await this.check(this.#first);
-    if (this.#record.live.length > 0) this.#first = undefined;
-  }
-
-  #recordSoon(): void {
-    this.#isRecordDue = true;
-    this.#recording ??= this.#recordWhileDue();
-  }
-
-  async #recordWhileDue(): Promise<void> {
-    while (this.#isRecordDue) {
-      this.#isRecordDue = false;
-      await this.#recordMarks().catch(this.#report);
-    }
-    this.#recording = undefined;
-  }
-
-  async #update(seen: Seen | undefined): Promise<boolean> {
+  async #tryUpdate(seen: Seen | undefined, first: FirstSave | undefined): Promise<boolean> {
     const { documents, relay } = this.#gateway;
     const options = { strict: documents.options({}).strict, signal: this.#stop.signal };
     // The record is read before the key, so that it names nothing that was stored after the key was read.
     const entry = await relay.get(`identity/${partitionOf(documents, this.#name)}`, options);
-    const before = entry.value ? (parseJson(entry.value) as IdentityRecord) : NO_RECORD;
-    this.#hasTemplate ||= before.hasTemplate;
+    const before = { ...NO_RECORD, ...(entry.value && (parseJson(entry.value) as IdentityRecord)) };
     if (this.#generation === undefined) this.#record = before;
-    const record = { ...before, hasTemplate: this.#hasTemplate };
+    const record = { ...before };
 
     // The room's own read also covers a document whose record is lost or not written yet.
-    const lost = seen && (await this.#lostMarks(seen, before));
-    await this.#compare(record);
-    if (lost) {
-      record.deleted = distinct([...record.deleted, ...lost]);
+    const isInDoubt = seen?.context?.length && !this.#isDeletedIn(before, seen.ids);
+    const own = isInDoubt ? await this.#readSince(seen, this.#marksOf(seen.ids, [])) : undefined;
+    const state = await this.#compare(record, own ?? (await this.#read()));
+    if (seen && own?.isGone) {
+      addDeleted(record, this.#marksOf(seen.ids, []), own);
       record.generation = Math.max(record.generation, this.generation + 1);
     }
-    record.deleted = record.deleted.slice(-DELETED_MARKS_MAX);
+    const isDeleted = seen !== undefined && (own?.isGone === true || this.#isDeletedIn(record, seen.ids));
 
-    const isWritten = await this.#write(entry, record, before, options);
-    // Marks that the relay lacks are recorded after the next save.
+    if (first && isDeleted) {
+      addDeleted(record, first.authors, state);
+    } else if (first && holds(state.ids, [first.anchor, ...record.live.flat()])) {
+      record.anchor = first.anchor;
+      record.live = distinct([[first.anchor], ...record.live]).slice(0, LIVE_MARKS_MAX);
+      record.authors = distinct([...record.authors, ...first.authors]).slice(-AUTHORS_MAX);
+    } else if (first && state.unresolved === undefined) {
+      throw new Unavailable("the replicas that answered lack the document's anchor", false);
+    }
+
+    const isWritten = await this.#write(entry, record, before, options, first !== undefined);
     this.#record = isWritten ? record : { ...record, live: before.live };
     this.#generation ??= record.generation;
-    return seen !== undefined && (lost !== undefined || this.isDeletedCopy(seen.ids));
+    return isDeleted;
   }
 
-  /** If the key was provably deleted after `seen`, returns the marks that it has lost. There may be none. */
-  async #lostMarks(seen: Seen, record: IdentityRecord): Promise<Mark[] | undefined> {
-    if (!seen.context?.length) return undefined;
-    const marks = this.#marksOf(seen.ids, []);
-    const since = await this.#readSince(seen);
-    if (since) {
-      if (since.unresolved !== undefined || !isGone(since, seen.ids)) return undefined;
-      return marks.filter((mark) => !holds(since.ids, mark));
-    }
-    // After a sloppy write, only fallback replicas may have the document.
-    if (!this.#gateway.documents.options({}).strict) return undefined;
-    // The comparison of the record covers a document that it knows, and needs all primaries only once.
-    if ([...record.live, ...record.deleted].some((mark) => holds(seen.ids, mark))) return undefined;
-    const state = await this.#confirmAbsence(marks, await this.#read());
-    return state.unresolved === undefined && lacksAll(state.ids, marks) ? marks : undefined;
-  }
-
-  /**
-   * Reads all primaries if a state lacks all marks. Either the tombstone was collected, or the replicas with the
-   * document are unreachable.
-   */
-  async #confirmAbsence(marks: Mark[], state: KeyState): Promise<KeyState> {
-    return lacksAll(state.ids, marks) ? this.#read({ read: "all", strict: true }) : state;
-  }
-
-  /** Fails only with `Changed`, because a cluster that takes no writes can still serve documents. */
-  async #write(entry: Entry, record: IdentityRecord, before: IdentityRecord, options: PutOptions): Promise<boolean> {
+  /** Unless the write is required, it fails only with `Changed`: a cluster that takes no writes can still be read. */
+  async #write(
+    entry: Entry,
+    record: IdentityRecord,
+    before: IdentityRecord,
+    options: PutOptions,
+    isRequired: boolean,
+  ): Promise<boolean> {
     const isSame = isDeepStrictEqual(record, before);
     if (isSame && record.live.length === 0) return true;
     try {
       await entry.putIfUnchanged(JSON.stringify(record), { ...options, ttlMs: RECORD_MS });
       return true;
     } catch (error) {
+      if (isRequired || (error instanceof Changed && !isSame)) throw error;
       if (!(error instanceof Changed)) this.#report(error);
-      else if (!isSame) throw error;
       return false;
     }
   }
 
-  /** Reads the key, and sorts the record's marks into live and deleted ones. */
-  async #compare(record: IdentityRecord): Promise<void> {
-    let state = await this.#read();
-    const isHeld = (mark: Mark): boolean => holds(state.ids, mark);
-    let isProven = false;
-    let isRestored = false;
-    if (!record.live.every(isHeld) || holdsAny(state.ids, record.deleted.flat())) {
-      const since = await this.#readSince({ ids: record.live.flat(), context: Buffer.from(record.context, "base64") });
-      if (since) {
-        state = since;
-        isProven = isGone(since, record.live.flat());
-        isRestored = since.isReplaced && holdsAny(since.ids, record.deleted.flat());
-      } else {
-        state = await this.#confirmAbsence(record.live, state);
-        isProven = lacksAll(state.ids, record.live);
-      }
-    }
-    if (state.unresolved !== undefined) return;
+  /** Sorts the record's marks into live and deleted ones. Returns the state that decided, which may be a later one. */
+  async #compare(record: IdentityRecord, read: KeyState): Promise<KeyState> {
+    const seen = { ids: record.live.flat(), context: Buffer.from(record.context, "base64") };
+    const isInDoubt = !holds(read.ids, seen.ids) || holdsAny(read.ids, record.deleted.flat());
+    const since = isInDoubt ? await this.#readSince(seen, record.live) : undefined;
+    const state = since ?? read;
+    if (state.unresolved !== undefined && !holds(state.ids, seen.ids)) return state;
 
     // A backup may lack the later marks of a document that it brings back.
-    if (isRestored) record.deleted = [];
-    const lost = isProven ? record.live.filter((mark) => !isHeld(mark)) : [];
-    if (lost.length > 0) record.generation++;
+    if (since?.isReplaced && holdsAny(state.ids, record.deleted.flat())) record.deleted = [];
+    if (since?.isGone) {
+      addDeleted(record, [...record.authors, ...record.live], state);
+      record.authors = [];
+      record.generation++;
+    }
+    const isHeld = (mark: Mark): boolean => holds(state.ids, mark);
     record.live = this.#marksOf(state.ids, [...record.live, ...record.deleted].filter(isHeld));
-    record.deleted = distinct([...record.deleted.filter((mark) => !isHeld(mark)), ...lost]);
+    record.deleted = record.deleted.filter((mark) => !isHeld(mark));
     if (record.live.length > 0) record.context = Buffer.from(state.context).toString("base64");
+    return state;
   }
 
   /** Adds the marks of a document with these ids to those that are known. */
@@ -254,24 +253,35 @@ export class Identity {
     if (known.length >= LIVE_MARKS_MAX) return known.slice(0, LIVE_MARKS_MAX);
     const marks = [...known];
     // Any one of these ids may be that of an unnoticed template, so they count only together.
-    if (known.length === 0 && ids.length > 0 && !this.#hasTemplate) marks.push(ids.slice(0, MARK_IDS_MAX));
+    if (known.length === 0 && ids.length > 0) marks.push(ids.slice(0, MARK_IDS_MAX));
     for (const id of ids) if (this.#source.isAuthor(id)) marks.push([id]);
     return distinct(marks).slice(0, LIVE_MARKS_MAX);
   }
 
-  /** Reads a state that follows an earlier one, which a lagging replica cannot supply. Returns nothing if none can. */
-  async #readSince({ ids, context }: Seen): Promise<LaterState | undefined> {
-    if (!context?.length) return undefined;
+  /** Reads the key, and decides whether it has lost the document of an earlier read, which had these marks. */
+  async #readSince({ ids, context }: Seen, marks: Mark[]): Promise<LaterState> {
+    const later = (state: KeyState, isGone: boolean, isReplaced = false): LaterState => ({
+      ...state,
+      isGone: isGone && state.unresolved === undefined,
+      isReplaced,
+    });
+    let isReplaced = false;
     try {
-      return { ...(await this.#read({ atLeast: context })), isReplaced: false };
+      // A lagging replica cannot supply this state.
+      const state = context?.length ? await this.#read({ atLeast: context }) : undefined;
+      if (state) return later(state, !holds(state.ids, ids));
     } catch (error) {
-      if (error instanceof Stale) return undefined;
-      if (!(error instanceof InvalidContext)) throw error;
+      isReplaced = error instanceof InvalidContext;
+      if (!isReplaced && !(error instanceof Stale)) throw error;
     }
+    // A backup may hold an older version, with only some of the ids.
+    const lacksDocument = (state: KeyState): boolean =>
+      isReplaced ? ids.length > 0 && !holdsAny(state.ids, ids) : lacksAll(state.ids, marks);
     let state = await this.#read();
-    // Rotating the signing key also invalidates contexts, and the gateway's own quorum may miss a live document.
-    if (ids.length > 0 && !holdsAny(state.ids, ids)) state = await this.#read({ read: "quorum", strict: true });
-    return { ...state, isReplaced: true };
+    // The gateway's own quorum may miss a live document: rotating the signing key also invalidates contexts, and
+    // unreachable replicas look like a collected tombstone.
+    if (lacksDocument(state)) state = await this.#read({ read: isReplaced ? "quorum" : "all", strict: true });
+    return later(state, lacksDocument(state), isReplaced);
   }
 
   #read(options?: QueryOptions): Promise<KeyState> {
@@ -284,9 +294,10 @@ export class Identity {
   };
 }
 
-/** Returns whether the document that had these ids is gone. A backup may hold an older version, with only some of them. */
-function isGone(state: LaterState, ids: number[]): boolean {
-  return state.isReplaced ? !holdsAny(state.ids, ids) : !holds(state.ids, ids);
+/** Records those of the marks as deleted that the key lacks. */
+function addDeleted(record: IdentityRecord, marks: Mark[], { ids }: KeyState): void {
+  const lost = marks.filter((mark) => !holds(ids, mark));
+  record.deleted = distinct([...record.deleted, ...lost]).slice(-DELETED_MARKS_MAX);
 }
 
 /** Returns whether there are marks, and a document with these ids holds none of them. */

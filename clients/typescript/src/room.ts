@@ -1,13 +1,15 @@
 // A Yjs document that a gateway has open. The room loads it, paces its saves, and connects it to the relay.
 
+import { randomInt } from "node:crypto";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import type { Awareness } from "y-protocols/awareness";
+import * as Y from "yjs";
 import { type Disconnect, REFUSED, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
 import { Closed, Overloaded, Uncertain } from "./errors.js";
 import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS, type YjsGatewayOptions } from "./gateway.js";
 import { Identity } from "./identity.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
-import { clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
+import { anchorUpdate, clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
 import { isRefusal } from "./yjs-validate.js";
 import { YjsRemote } from "./yjs.js";
 
@@ -57,6 +59,11 @@ export class Room {
   readonly #remote: YjsRemote;
   readonly #identity: Identity;
   readonly #announced = new Set<number>();
+  readonly #anchor = randomInt(2 ** 32);
+  /** The context of the write that stored the anchor. */
+  #anchorContext: Uint8Array | undefined;
+  /** Whether the document had a recorded anchor when it was loaded, which all of the room's clients then receive. */
+  #wasAnchored = false;
   #relay: RoomRelay | undefined;
   #adoption: NodeJS.Timeout | undefined;
   #isHurrying = false;
@@ -91,7 +98,7 @@ export class Room {
       isRelayed: (origin) => origin instanceof Relayed,
       isRemoved: (ids, context) => this.#identity.check({ ids, context }),
       onRemoved: () => void this.close(REMOVED),
-      onWritten: (ids, context) => this.#identity.noteSeen({ ids, context }),
+      beforeFirstSave: (store) => this.#recordAnchor(store),
       onError: (error) => {
         gateway.report(error, name);
         if (this.#remote.status === "closed") void this.close(UNAVAILABLE);
@@ -108,13 +115,15 @@ export class Room {
   async load(): Promise<void> {
     try {
       await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkRelay()]);
-      await this.#identity.check();
+      // The clients of a document that was deleted meanwhile reconnect, because only some of them may have a copy.
+      if (await this.#identity.open(this.#remote.seen)) void this.close(UNAVAILABLE);
       if (this.#end) throw new Closed("the document was closed while it loaded");
     } catch (error) {
       if (!this.#end) this.#gateway.report(error, this.#name);
       void this.close(UNAVAILABLE);
       throw error;
     }
+    this.#wasAnchored = this.#identity.isAnchored(this.#clients());
     this.#relay = new RoomRelay(this.#gateway, this.#name, this.#awareness, this.#identity.generation);
     this.#awareness.doc.on("update", this.#onUpdate);
   }
@@ -126,7 +135,7 @@ export class Room {
 
   /** Returns whether a client with this state vector would bring a removed document back. */
   isRemovedCopy(stateVector: Uint8Array): boolean {
-    return this.#identity.isDeletedCopy(clientsOf(stateVector), [...this.#clients()]);
+    return this.#identity.isDeletedCopy(clientsOf(stateVector), this.#clients());
   }
 
   /** Learns a client's id from an awareness update. `Awareness` ignores the first one, unless a state was set. */
@@ -141,8 +150,24 @@ export class Room {
     if (this.#announced.size < ANNOUNCED_MAX) this.#announced.add(Number(reader.uint64()));
   }
 
-  #clients(): Iterable<number> {
-    return this.#awareness.doc.store.clients.keys();
+  #clients(): number[] {
+    return [...this.#awareness.doc.store.clients.keys()];
+  }
+
+  /** Lets every gateway recognize the copies of the edits that are about to be saved. Returns whether they are deleted. */
+  async #recordAnchor(store: (update: Uint8Array) => Promise<Uint8Array | undefined>): Promise<boolean> {
+    if (this.#wasAnchored) return false;
+    // A watch skips states, so the room may have missed both the creation of a document and its delete.
+    await this.#identity.check();
+    if (this.#identity.hasDeletedCopy(this.#clients())) return true;
+    const update = anchorUpdate(this.#anchor);
+    // With this origin it is no user's edit, for which Hocuspocus would keep the document open and run its store hooks.
+    Y.applyUpdate(this.#awareness.doc, update, new Relayed("anchor"));
+    this.#anchorContext ??= await store(update);
+    // A full document refuses the anchor. Its marks were recorded when it was loaded.
+    if (!this.#anchorContext) return false;
+    const isDeleted = await this.#identity.recordAnchor(this.#anchor, this.#anchorContext, this.#clients());
+    return isDeleted || this.#identity.hasDeletedCopy(this.#clients());
   }
 
   /** Returns the number of a save that will cover all that the document holds now, including relayed edits. */
@@ -194,7 +219,6 @@ export class Room {
       this.#adoption = setTimeout(() => void this.#hurry(), ADOPT_MS);
       return;
     }
-    this.#identity.noteUnsaved(this.#clients());
     const isRelayed = this.#relay?.add(update, this.requestSave());
     // An edit that does not fit the relay reaches the other gateways only through the stored document.
     if (!isRelayed && this.#relay?.hasPeers) void this.#hurry();
@@ -222,7 +246,6 @@ export class Room {
         continue;
       }
       this.#completed = this.#started;
-      this.#identity.noteStored([...this.#clients()]);
       this.#relay?.forget(this.#completed);
       for (const listener of this.saveListeners) listener(this.#completed);
     }

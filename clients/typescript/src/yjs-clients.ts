@@ -1,5 +1,6 @@
 // Which clients have edited a Yjs document.
 
+import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as Y from "yjs";
 import { InvalidArgument } from "./errors.js";
 import type { KeyState } from "./identity.js";
@@ -17,6 +18,15 @@ export function clientsOfTemplates(templates: readonly Uint8Array[]): Set<number
   } catch {
     throw new InvalidArgument("the option `templates` must be an array of results of `Y.encodeStateAsUpdate`");
   }
+}
+
+/** Returns an update that adds a client without content: one collected struct, and its entry in the delete set. */
+export function anchorUpdate(client: number): Uint8Array {
+  const [one, clock, collected] = [1, 0, 0];
+  const writer = new BinaryWriter();
+  for (const number of [one, one, client, clock, collected, one]) writer.uint32(number);
+  for (const number of [one, client, one, clock, one]) writer.uint32(number);
+  return writer.finish();
 }
 
 export async function readClients(keyspace: Keyspace, key: Key, options: QueryOptions): Promise<KeyState> {

@@ -56,8 +56,11 @@ export interface YjsRemoteOptions {
   isRemoved?: (clients: number[], context: Uint8Array | undefined) => Promise<boolean>;
   /** @internal */
   onRemoved?: () => void;
-  /** @internal Gets the clients whose first edits a write has stored, and the context of its reply. */
-  onWritten?: (clients: number[], context: Uint8Array) => void;
+  /**
+   * @internal Runs before the first write of edits, and again until it succeeds. `store` writes an update ahead of
+   * them, and returns the reply's context, or nothing after a refusal. The result is like that of `isRemoved`.
+   */
+  beforeFirstSave?: (store: (update: Uint8Array) => Promise<Uint8Array | undefined>) => Promise<boolean>;
 }
 
 export interface YjsWaitOptions {
@@ -90,6 +93,7 @@ export class YjsRemote {
   #seen: { clients: number[]; context: Uint8Array | undefined; saveContext?: Uint8Array } | undefined;
   #mayBeRemoved = false;
   #isRemoved = false;
+  #beforeFirstSave: YjsRemoteOptions["beforeFirstSave"];
   #isLoaded = false;
   /** Whether the document may have something that the cluster lacks. */
   #isDue = false;
@@ -128,6 +132,7 @@ export class YjsRemote {
     this.#keyspace = keyspace;
     this.#key = [parts.key, parts.sortKey];
     this.#options = { ...options };
+    this.#beforeFirstSave = options.beforeFirstSave;
     this.#batchMs = wholeNumber("batchMs", options.batchMs ?? BATCH_MS, 0, BATCH_MS_MAX);
     this.#capacity = new Capacity(doc);
     this.#waiting = waitingUpdates(doc);
@@ -152,6 +157,11 @@ export class YjsRemote {
   /** Whether the cluster has acknowledged all local edits. */
   get isSaved(): boolean {
     return this.#acknowledged >= this.#lastEdit;
+  }
+
+  /** @internal The clients that the key had at the latest read that found any, and the context of that read. */
+  get seen(): { ids: number[]; context: Uint8Array | undefined } | undefined {
+    return this.#seen && { ids: this.#seen.clients, context: this.#seen.context };
   }
 
   /** Waits until the document holds what the cluster had at the start. If that times out, syncing goes on. */
@@ -306,13 +316,18 @@ export class YjsRemote {
 
   /** A removed key lacks earlier clients, even if it was written again. But so may a replica that lags. */
   async #closeIfRemoved(hasClient: (client: number) => boolean): Promise<void> {
-    const { isRemoved, onRemoved } = this.#options;
+    const { isRemoved } = this.#options;
     if (!isRemoved || !this.#seen) return;
     const { clients, context } = this.#seen;
     this.#mayBeRemoved = !clients.every(hasClient);
     if (!this.#mayBeRemoved) return;
     this.#mayBeRemoved = await isRemoved(clients, context);
-    if (!this.#mayBeRemoved || this.#end) return;
+    if (this.#mayBeRemoved) this.#closeAsRemoved();
+  }
+
+  #closeAsRemoved(): void {
+    if (this.#end) return;
+    const { onRemoved } = this.#options;
     this.#isRemoved = true;
     if (onRemoved) queueMicrotask(onRemoved);
     this.#finish(new Closed("the Yjs document was deleted, or has expired"));
@@ -421,6 +436,11 @@ export class YjsRemote {
 
   async #sendMissing(): Promise<void> {
     if (this.status === "offline") await this.#failIfRemoved();
+    if (this.#beforeFirstSave && this.#hasMissingEdits()) {
+      if (await this.#beforeFirstSave((update) => this.#storeAhead(update))) this.#closeAsRemoved();
+      if (this.#end) throw this.#end;
+      this.#beforeFirstSave = undefined;
+    }
     // An update has the same effect however often it arrives, so an uncertain write is simply made again.
     try {
       if (this.#uncertain) await this.#write([this.#uncertain]);
@@ -437,6 +457,22 @@ export class YjsRemote {
     } catch (error) {
       if (isRefusal(error)) await this.#sendSeparately();
       throw error;
+    }
+  }
+
+  #hasMissingEdits(): boolean {
+    const { structs, removals } = missingEdits(this.doc, this.#stored);
+    return structs.length > 0 || removals.length > 0;
+  }
+
+  /** Writes an update without the document's other edits. */
+  async #storeAhead(update: Uint8Array): Promise<Uint8Array | undefined> {
+    try {
+      return await this.#writeOne(update, await this.#failIfRemoved());
+    } catch (error) {
+      if (isReadLost(error)) throw new Unavailable("the Yjs document is missing", false);
+      ignoreRefusal(error);
+      return undefined;
     }
   }
 
@@ -481,24 +517,27 @@ export class YjsRemote {
   }
 
   async #writeEach(updates: Uint8Array[], context: Uint8Array | undefined): Promise<void> {
-    for (const update of updates) {
-      if (this.#mayBeRemoved) throw new Unavailable("the Yjs document is missing", false);
-      const written = decode(update);
-      this.#written = new Stored();
-      this.#written.add(written);
-      this.#uncertain = undefined;
-      let reply: Written;
-      try {
-        reply = await this.#request(update, context);
-      } catch (error) {
-        if (isTemporary(error)) this.#uncertain = update;
-        throw error;
-      }
-      this.#stored.bytes += growthOf(this.#stored.missing(written));
-      this.#stored.add(written);
-      if (!this.#seen) this.#recordSeen(reply.context);
-      this.#options.onWritten?.(this.#written.structs.startedClients(), reply.context);
+    for (const update of updates) await this.#writeOne(update, context);
+  }
+
+  /** Returns the context of the reply. */
+  async #writeOne(update: Uint8Array, context: Uint8Array | undefined): Promise<Uint8Array> {
+    if (this.#mayBeRemoved) throw new Unavailable("the Yjs document is missing", false);
+    const written = decode(update);
+    this.#written = new Stored();
+    this.#written.add(written);
+    this.#uncertain = undefined;
+    let reply: Written;
+    try {
+      reply = await this.#request(update, context);
+    } catch (error) {
+      if (isTemporary(error)) this.#uncertain = update;
+      throw error;
     }
+    this.#stored.bytes += growthOf(this.#stored.missing(written));
+    this.#stored.add(written);
+    if (!this.#seen) this.#recordSeen(reply.context);
+    return reply.context;
   }
 
   async #request(update: Uint8Array, context: Uint8Array | undefined): Promise<Written> {

@@ -21,6 +21,12 @@ export class AutomergeNode {
   writes: "succeed" | "miss-quorum" | "lost" = "succeed";
   /** The entry of the relay that identifies the document. */
   identity: Buffer | undefined;
+  /** Whether writes of that entry have no effect, as if they were still on their way. */
+  delaysRecords = false;
+  /** Runs after each write of that entry. */
+  afterRecord: (() => void) | undefined;
+  /** Runs after each operation that is stored. */
+  afterSave: (() => void) | undefined;
   /** The answer to requests that must cover an earlier context, while the document is gone. */
   contextFailure: object | undefined;
   /** Whether the key is deleted just before the next save arrives. */
@@ -53,8 +59,9 @@ export class AutomergeNode {
         },
         put: ({ keyspace, sortKey, value }) => {
           if (keyspace === "documents") return this.#put(value);
-          if (sortKey.length === 0) this.identity = value;
-          else this.relay.set(String(sortKey), value);
+          if (sortKey.length > 0) this.relay.set(String(sortKey), value);
+          else if (!this.delaysRecords) this.identity = value;
+          if (sortKey.length === 0) this.afterRecord?.();
           return this.#changed("relay");
         },
         delete: ({ keyspace, sortKey }) => {
@@ -80,6 +87,7 @@ export class AutomergeNode {
     if (this.writes === "lost" || operation.includes("failing")) return this.#fail();
     if (operation.includes("refused")) return failure({ invalidValue: { kind: "too-large" } });
     if (String(operation) !== "fold") this.doc = Automerge.loadIncremental(this.doc ?? Automerge.init(), operation);
+    this.afterSave?.();
     const reply = this.#changed("documents");
     return this.writes === "succeed" ? reply : this.#fail();
   }

@@ -272,6 +272,42 @@ for (const [cause, problem] of [
   });
 }
 
+for (const place of ["the same", "another"]) {
+  test(`a delete just after the first save holds at ${place} gateway`, async (t) => {
+    const node = new AutomergeNode();
+    node.afterSave = () => {
+      if (node.doc?.tea) Object.assign(node, { doc: undefined, delaysRecords: true, afterSave: undefined });
+    };
+    const first = await serve(t, node);
+    const { repo, network } = await first.connect();
+    const messages = messagesOf(repo.create<Fields>({ tea: 1 }));
+    await until(() => node.delaysRecords);
+    network.disconnect();
+    await until(() => first.rooms.size === 0);
+    messages.length = 0;
+    await (place === "the same" ? first : await serve(t, node)).connect({}, repo);
+    await until(() => messages.length > 0 || node.doc);
+    assert.deepEqual([messages[0]?.merganser, node.doc], ["deleted", undefined]);
+  });
+}
+
+test("changes that were recorded but never saved are admitted", async (t) => {
+  const node = new AutomergeNode();
+  node.afterRecord = () => (node.writes = "lost");
+  const { repo, network } = await (await serve(t, node)).connect();
+  const handle = repo.create<Fields>({ tea: 1 });
+  await until(() => node.failures > 0);
+  network.disconnect();
+  assert.equal(node.doc?.tea, undefined);
+
+  // The first gateway stays behind with the old node, and so never writes again.
+  const recovered = Object.assign(new AutomergeNode(), { identity: node.identity });
+  recovered.doc = node.doc && Automerge.clone(node.doc);
+  await (await serve(t, recovered)).connect({}, repo);
+  await until(() => acknowledged(handle).includes("tea"));
+  Object.assign(node, { writes: "succeed", afterRecord: undefined });
+});
+
 test("an expired socket gets nothing, and closes after its pong", async (t) => {
   const { rooms } = await serve(t, nodeWithDocument());
   const { socket, calls } = recordingSocket(t);

@@ -8,7 +8,7 @@ import { Identity, type KeyState } from "../src/identity.js";
 import type { QueryOptions } from "../src/options.js";
 import { RoomNode } from "./room-node.js";
 
-const [TEMPLATE, ADA, BEN, EVE] = [0, 1, 2, 3];
+const [TEMPLATE, ADA, BEN, EVE, ANCHOR] = [0, 1, 2, 3, 4];
 const context = Buffer.from("read");
 const STALE = new Stale("collected");
 const REPLACED = new InvalidContext("another keyspace");
@@ -37,7 +37,7 @@ async function start(t: TestContext, ids: number[]) {
       read: (options) => key.read(options),
       isAuthor: (id) => id !== TEMPLATE,
     });
-    await identity.check();
+    await identity.open();
     return identity;
   };
   key.ids = ids;
@@ -106,33 +106,51 @@ test("an open room needs no record", async (t) => {
 });
 
 for (const [name, change, isDeleted] of CASES) {
-  test(`a first write is ${isDeleted ? "refused" : "admitted"} after ${name} before its record`, async (t) => {
+  test(`a first save is ${isDeleted ? "refused" : "admitted"} after ${name} without a later record`, async (t) => {
     const { key, open, room } = await start(t, []);
-    room.noteSeen({ ids: [ADA, BEN], context });
+    key.ids = [ANCHOR];
+    assert.ok(!(await room.recordAnchor(ANCHOR, context, [ADA, BEN])));
     Object.assign(key, { ids: [ADA, BEN] }, change);
-    await room.close();
+    if (!isDeleted && key.ids.length > 0) key.ids = [ANCHOR, ...key.ids];
     assert.equal((await open()).isDeletedCopy([BEN]), isDeleted);
   });
 }
 
-test("a template that is applied later is no mark", async (t) => {
-  const { key, open, room } = await start(t, [ADA]);
-  room.noteUnsaved([ADA, TEMPLATE]);
-  room.noteSeen({ ids: [TEMPLATE], context });
+test("authors whose save never came are refused only after a delete", async (t) => {
+  const { key, open, room } = await start(t, []);
+  key.ids = [ANCHOR];
+  await room.recordAnchor(ANCHOR, context, [TEMPLATE, ADA]);
+  for (key.contextError of [undefined, STALE, REPLACED]) assert.ok(!(await open()).isDeletedCopy([ADA]));
   key.ids = [];
-  assert.ok(await room.check({ ids: [ADA, TEMPLATE], context }));
-  await room.close();
-  assert.ok(!(await open()).isDeletedCopy([TEMPLATE]));
+  const later = await open();
+  assert.deepEqual([later.isDeletedCopy([ADA]), later.isDeletedCopy([TEMPLATE])], [true, false]);
 });
 
-test("a template is no mark at any gateway", async (t) => {
-  const { key, open, room } = await start(t, []);
-  room.noteUnsaved([TEMPLATE]);
+test("an anchor that is deleted before its record stops the save", async (t) => {
+  const { open, room } = await start(t, []);
+  assert.ok(await room.recordAnchor(ANCHOR, context, [ADA]));
+  assert.ok((await open()).isDeletedCopy([ADA]));
+});
+
+test("an anchor shows a delete although the template is stored again", async (t) => {
+  const { key, open, room } = await start(t, [TEMPLATE]);
+  key.ids = [TEMPLATE, ANCHOR];
+  await room.recordAnchor(ANCHOR, context, [TEMPLATE, ADA]);
   key.ids = [TEMPLATE];
-  await room.close();
-  await open();
+  const later = await open();
+  assert.deepEqual([later.isDeletedCopy([TEMPLATE, ADA]), later.isDeletedCopy([TEMPLATE])], [true, false]);
+});
+
+test("a room may store what its server applies after a delete", async (t) => {
+  const { key, open } = await start(t, [TEMPLATE]);
   key.ids = [];
-  assert.ok(!(await open()).isDeletedCopy([TEMPLATE]));
+  assert.ok(!(await open()).hasDeletedCopy([TEMPLATE]));
+});
+
+test("a delete while a document is opened is recorded", async (t) => {
+  const { open, room } = await start(t, []);
+  assert.ok(await room.open({ ids: [ADA], context }));
+  assert.ok((await open()).isDeletedCopy([ADA]));
 });
 
 test("two gateways can create a document at once", async (t) => {

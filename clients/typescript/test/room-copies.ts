@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { Awareness } from "y-protocols/awareness";
 import * as Y from "yjs";
-import { RoomNode, until } from "./room-node.js";
+import { DOWN, RoomNode, until } from "./room-node.js";
 
 interface Tab {
-  provider: { synced: boolean; awareness: Awareness | null };
+  provider: { disconnect(): void; synced: boolean; awareness: Awareness | null };
   isRemoved(): boolean;
 }
 
@@ -29,14 +29,25 @@ export function docWith(update: Uint8Array): Y.Doc {
   return doc;
 }
 
-/** Deletes the document once it is stored, and returns the copy that a browser has after a reload. */
+/** Deletes the document once it is stored. Returns the copy of a browser that left before it received the anchor. */
 export async function deleteStored(node: RoomNode, gateway: TestGateway): Promise<Y.Doc> {
   await until(() => node.text.includes("old"));
   await gateway.stop();
   assert.ok(node.state);
-  const copy = docWith(node.state);
+  const anchors = Y.decodeUpdate(node.state).structs.filter((struct) => struct instanceof Y.GC);
+  const known = Y.encodeStateVector(new Map(anchors.map(({ id }) => [id.client, 1])));
+  const copy = docWith(Y.diffUpdate(node.state, known));
   node.store(undefined);
   return copy;
+}
+
+/** Deletes the document at its first save. No later record arrives, as if its gateway were slow or had crashed. */
+function deleteAtFirstSave(node: RoomNode): Promise<void> {
+  node.afterSave = () => {
+    node.delaysRecords = true;
+    node.store(undefined);
+  };
+  return until(() => !node.afterSave);
 }
 
 export async function isRefused(tab: Tab): Promise<boolean> {
@@ -54,24 +65,82 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
   });
 
   for (const isCollected of [false, true]) {
-    test(`a delete just after the first save stays, ${isCollected ? "without" : "with"} its tombstone`, async (t) => {
-      const [node, update] = [new RoomNode(), updateWith("old")];
-      node.isCollected = isCollected;
-      node.afterSave = () => (node.state = undefined);
-      const first = await start(t, node, []);
-      first.open(docWith(update));
-      await until(() => !node.afterSave);
-      await first.stop();
-      assert.ok(await isRefused((await start(t, node, [])).open(docWith(update))));
-    });
+    for (const place of ["the same", "another"]) {
+      const tombstone = `${isCollected ? "without" : "with"} its tombstone`;
+      test(`a delete just after the first save holds at ${place} gateway, ${tombstone}`, async (t) => {
+        const [node, update] = [new RoomNode(), updateWith("old")];
+        node.isCollected = isCollected;
+        const first = await start(t, node, []);
+        const author = first.open(docWith(update));
+        await deleteAtFirstSave(node);
+        // The old room must have ended, or it would take the copy.
+        if (place === "the same") await until(() => author.isRemoved());
+        const gateway = place === "the same" ? first : await start(t, node, []);
+        assert.ok(await isRefused(gateway.open(docWith(update))));
+        assert.equal(node.state, undefined);
+      });
+    }
   }
+
+  test("a room that has missed a document and its delete does not store a copy", async (t) => {
+    const [node, update] = [new RoomNode(), updateWith("old")];
+    node.isWatchBehind = true;
+    const second = await start(t, node, []);
+    assert.ok(!(await isRefused(second.open(new Y.Doc()))));
+    const first = await start(t, node, []);
+    first.open(docWith(update));
+    await deleteAtFirstSave(node);
+    const tab = second.open(docWith(update));
+    await until(() => tab.isRemoved() || node.state);
+    assert.equal(node.state, undefined);
+  });
+
+  test("edits that were recorded but never saved are admitted", async (t) => {
+    const [node, update] = [new RoomNode(), updateWith("unsaved")];
+    node.afterRecord = () => node.cutOff.add(0);
+    const author = (await start(t, node, [])).open(docWith(update));
+    await until(() => node.failedSaves > 0);
+    author.provider.disconnect();
+    assert.equal(node.text, "");
+    assert.ok(!(await isRefused((await start(t, node, [])).open(docWith(update)))));
+    await until(() => node.text === "unsaved");
+    node.cutOff.clear();
+  });
+
+  test("the first save waits for its record, and later ones do not", async (t) => {
+    const [node, doc] = [new RoomNode(), docWith(updateWith("a"))];
+    node.recordFailure = DOWN;
+    (await start(t, node, [])).open(doc);
+    await until(() => node.failedRecords > 1);
+    const textWithoutRecord = node.text;
+    node.recordFailure = undefined;
+    await until(() => node.text === "a");
+    assert.equal(textWithoutRecord, "");
+
+    node.recordFailure = DOWN;
+    doc.getText().insert(1, "b");
+    await until(() => node.text === "ab");
+    node.recordFailure = undefined;
+  });
+
+  test("a document gets one anchor", async (t) => {
+    const node = new RoomNode();
+    for (const length of [1, 2]) {
+      const gateway = await start(t, node, []);
+      gateway.open(docWith(updateWith("a")));
+      await until(() => node.text.length === length);
+      await gateway.stop();
+    }
+    assert.ok(node.state);
+    assert.equal(docWith(node.state).store.clients.size, 3);
+  });
 
   test("by default, the same messages may be a template", async (t) => {
     const [node, template] = [new RoomNode(), updateWith("old")];
     const first = await start(t, node);
     first.open(docWith(template));
     const copy = await deleteStored(node, first);
-    assert.deepEqual(Y.encodeStateAsUpdate(copy), template);
+    assert.deepEqual(Y.encodeStateVector(copy), Y.encodeStateVectorFromUpdate(template));
     assert.ok(!(await isRefused((await start(t, node)).open(docWith(template)))));
   });
 
@@ -87,7 +156,7 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     const second = await start(t, node, [template]);
     assert.ok(await isRefused(second.open(copy, false)));
     second.open(fresh, false);
-    await until(() => node.state);
+    await until(() => node.text !== "");
     assert.equal(node.text, "new!");
   });
 

@@ -29,11 +29,19 @@ export class RoomNode {
   readonly relay = new Map<string, Buffer>();
   /** The entry of the relay that identifies the document. */
   identity: Buffer | undefined;
+  /** Runs after each write of that entry. */
+  afterRecord: (() => void) | undefined;
+  /** Whether writes of that entry have no effect, as if they were still on their way. */
+  delaysRecords = false;
+  recordFailure: object | undefined;
+  failedRecords = 0;
+  /** Whether watches of the document miss all changes. */
+  isWatchBehind = false;
   /** Whether the tombstone is gone, so that no read covers an earlier context. */
   isCollected = false;
   /** Runs once, just before the next save arrives. */
   beforeSave: (() => void) | undefined;
-  /** Runs once, just after the next save is stored. */
+  /** Runs once, just after the next save that leaves the document with text. */
   afterSave: (() => void) | undefined;
   /** How many more saves fail their condition although the key has a value. */
   refusals = 0;
@@ -90,14 +98,15 @@ export class RoomNode {
           return this.saveFailure;
         }
         const reply = this.store(plugin.apply(this.state, op));
+        if (this.text === "") return reply;
         this.afterSave?.();
         this.afterSave = undefined;
         return reply;
       },
       get: () => holding(this.identity),
       put: ({ sortKey, value }) => {
-        if (sortKey.length === 0) this.identity = value;
-        else this.relay.set(String(sortKey), value);
+        if (sortKey.length === 0) return this.#record(value);
+        this.relay.set(String(sortKey), value);
         return this.#changed("relay");
       },
       delete: ({ keyspace, sortKey }) => {
@@ -113,6 +122,16 @@ export class RoomNode {
     return { documents: db.keyspace("documents"), relay: db.keyspace("relay"), onError };
   }
 
+  #record(value: Buffer): object {
+    if (this.recordFailure) {
+      this.failedRecords++;
+      return this.recordFailure;
+    }
+    if (!this.delaysRecords) this.identity = value;
+    this.afterRecord?.();
+    return this.#changed("relay");
+  }
+
   #query({ path, atLeast }: wire.QueryRequest): object {
     if (atLeast.some((context) => !context.equals(this.#context))) return INVALID_CONTEXT;
     if (atLeast.length > 0 && this.isCollected) return failure({ stale: {} });
@@ -125,6 +144,7 @@ export class RoomNode {
   }
 
   #changed(keyspace: string): object {
+    if (keyspace === "documents" && this.isWatchBehind) return written();
     this.#versions[keyspace]++;
     this.#events.emit(keyspace);
     return written();
