@@ -1,12 +1,13 @@
 //! Scenario tests of expiring values.
 
+use super::document_scene_test::{Editor, Scene, merge_at_read};
 use crate::base::id::{Millis, RequestId};
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{
     Basis, GetReply, Level, Operation, Outcome, Presence, Problem, Resolution, Want,
 };
 use crate::model::version::expiry::EXPIRED_KEPT_MS;
-use crate::model::version::{KeyState, codec};
+use crate::model::version::{KeyState, Past, codec};
 use crate::scenario::{Cluster, named, values};
 use bytes::Bytes;
 
@@ -126,6 +127,28 @@ fn the_next_write_drops_long_expired_bytes_and_replicas_stay_equal() {
     assert!(states.iter().all(|state| state.digest() == states[0].digest()));
     assert!(states.iter().all(|state| state.live_at(Millis(0)).seen() == states[0].seen()));
     assert_eq!(values(&siblings(&mut cluster)), ["w"]);
+}
+
+#[test]
+fn retried_put_is_no_delete_once_expired() {
+    let scene = &mut Scene::new(&merge_at_read(), None);
+    scene.set_links(false);
+    let mut expiring = scene.put("a=1", Basis::Blind, None, None);
+    let Operation::Put { ttl_ms, .. } = &mut expiring else { panic!() };
+    *ttl_ms = Some(1);
+    scene.send(0, &expiring);
+    scene.cluster.run_for(EXPIRED_KEPT_MS + 1_000);
+    // This write drops the expired bytes.
+    let other = scene.put("b=1", Basis::Blind, None, None);
+    scene.send(0, &other);
+
+    let context = scene.attempt(0, &expiring, Some(EXPIRED_KEPT_MS + 1_000));
+    scene.save(0, &mut Editor { document: "a=1".into(), context }, "a=2");
+    let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
+    assert_eq!(siblings.len(), 2);
+    for (dot, version) in siblings.iter() {
+        assert!(Past::of(*dot, version).ancestors().iter().all(|kept| kept.has_value));
+    }
 }
 
 #[test]

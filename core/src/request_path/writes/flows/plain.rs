@@ -153,8 +153,10 @@ fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
     siblings.iter().find_map(|(live, version)| {
         let mut past = Past::of(*live, version);
         let index = past.ancestors().iter().position(|ancestor| ancestor.dot == Some(dot))?;
+        // An expired put is no delete, even if its bytes have been dropped.
+        let is_put = if index == 0 { !version.is_delete() } else { past.ancestors()[index].has_value };
         let shown = match past.value(index) {
-            None if past.ancestors()[index].has_value => Shown::Unknown,
+            None if is_put => Shown::Unknown,
             value => Shown::of(value.as_deref()),
         };
         Some(Box::new(Parent {
