@@ -143,12 +143,18 @@ impl<'a> Candidate<'a> {
         if rest.dots.is_empty() && (had_writes || has_own_era || rest.follows_merge()) {
             rest.era = None;
         }
-        // An empty lineage lies within any era. But an editor's version needs the very attempt that it follows.
-        if rest == Lineage::default() && !others.iter().any(|it| it.lineage.starts_within(&self.lineage.dots))
-        {
-            return true;
-        }
-        rest.within(&Lineage::union(others.iter().map(|other| other.lineage.clone()).collect()))
+        // The others need not be comparable with each other, as when one of them follows a merge that is missing.
+        let theirs = DotSet::union(others.iter().map(|other| &other.lineage.dots));
+        let has_era = rest.era.is_none()
+            || rest.starts_within(&theirs)
+            || others.iter().any(|other| other.lineage.era == rest.era);
+        // An editor's value needs the very attempt that it follows.
+        let is_needed = others.iter().any(|other| {
+            !other.version.is_delete()
+                && other.lineage.starts_within(&self.lineage.dots)
+                && !other.lineage.starts_within(&theirs)
+        });
+        has_era && rest.dots.within(&theirs) && !is_needed
     }
 }
 
@@ -240,6 +246,32 @@ mod tests {
         assert_eq!(state.redundant_dots(), [ADA]);
         state.write(&dots(&[BEN]), DELETE, 0, tombstone(&[BEN, DELETE], Requests::default()));
         assert_eq!(state.redundant_dots(), [ADA]);
+    }
+
+    #[test]
+    fn delete_of_an_editor_keeps_no_attempt_visible() {
+        let missing = Dot { actor: ActorId(6), counter: 1 };
+        for merge in [missing, BEN] {
+            let mark = RequestMark::new(RequestId([1; 16]), 0);
+            let listed = |dot| {
+                let write = StoredRequest { dot, previous: 0, mark, kind: WriteKind::Edit };
+                Requests::join(&[vec![write]], REQUESTS_MAX)
+            };
+            let created = Dot { actor: ActorId(7), counter: 1 };
+            let retry = Version {
+                content: Content::Value(Bytes::from_static(b"put")),
+                request: Some(mark),
+                ..tombstone(&[created, BEN], listed(BEN))
+            };
+            let mut of_editor = tombstone(&[JOIN], Requests::default());
+            of_editor.ancestry.as_mut().unwrap().lineage.era = Lineage::after_merge(merge, 0).era;
+
+            let mut state = Siblings::default();
+            state.write(&dots(&[created]), BEN, 0, retry);
+            state.write(&dots(&[created, ADA]), DELETE, 0, tombstone(&[created, ADA, DELETE], listed(ADA)));
+            state.write(&DotSet::new(), JOIN, 0, of_editor);
+            assert_eq!(state.redundant_dots(), [BEN], "after {merge}");
+        }
     }
 
     #[test]
