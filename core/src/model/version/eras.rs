@@ -3,6 +3,9 @@
 //! A document's coordinator replaces a long lineage by its hash. It cannot know that no other node is writing at that
 //! moment, and a lineage from before the era cannot be compared with the hash. So the versions of the era keep the
 //! lineage that it stands for, its *start*. Beside a version from before the era, they are read as if it had not begun.
+//!
+//! They also keep the start of the era before. A node that was cut off when one era began can otherwise return just as
+//! the next begins, if the coordinators have crashed often meanwhile.
 
 use super::{Lineage, Past, Siblings, Version};
 use crate::base::id::Dot;
@@ -21,8 +24,10 @@ impl Siblings {
             return Cow::Borrowed(self);
         }
         let mut starts = self.era_starts();
-        starts.retain(|start| lineages().any(|lineage| lineage.begins_after(start)));
         starts.retain(|start| !client.is_some_and(|client| client.begins_after(start)));
+        let mut current = starts.clone();
+        current.retain(|start| lineages().any(|lineage| lineage.begins_after(start)));
+        starts.retain(|start| current.iter().any(|later| later == start || later.begins_after(start)));
 
         let mut state = Cow::Borrowed(self);
         for start in &starts {
@@ -35,16 +40,22 @@ impl Siblings {
         state
     }
 
-    /// Returns the start that a new version with this lineage keeps. It also keeps that of an era which was undone,
-    /// because clients may still have contexts of that era.
-    pub(crate) fn inherited_era_start(&self, lineage: &Lineage) -> Option<Lineage> {
+    /// Returns the starts, at most two, that a new version keeps if its client had this lineage. They include those of
+    /// eras which were undone, because clients may still have contexts of those eras.
+    pub(crate) fn inherited_era_starts(&self, lineage: &Lineage, begins_era: bool) -> Vec<Lineage> {
         let starts = self.era_starts();
         let undone = starts.iter().find(|start| start.within(lineage));
-        undone.or_else(|| starts.iter().find(|start| lineage.begins_after(start))).cloned()
+        let inherited = undone.or_else(|| starts.iter().find(|start| lineage.begins_after(start)));
+        let Some(first) = (if begins_era { Some(lineage) } else { inherited }) else { return Vec::new() };
+
+        let also_undone =
+            starts.iter().find(|start| start.begins_after(first) && start.dots.within(&lineage.dots));
+        let second = also_undone.or_else(|| starts.iter().find(|start| first.begins_after(start)));
+        [first].into_iter().chain(second).cloned().collect()
     }
 
     fn era_starts(&self) -> Vec<Lineage> {
-        let mut starts = Vec::from_iter(self.iter().filter_map(|(_, version)| version.era_start()));
+        let mut starts = Vec::from_iter(self.iter().flat_map(|(_, version)| version.era_starts()));
         starts.sort();
         starts.dedup();
         starts

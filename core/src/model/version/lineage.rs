@@ -11,8 +11,9 @@ use crate::base::id::Dot;
 use crate::base::wire::{Malformed, Reader};
 use bytes::{BufMut, BytesMut};
 
-/// A lineage with more spans than this is replaced by a new era when it is given to a client.
-pub(super) const LINEAGE_SPANS_MAX: usize = 128;
+/// A lineage with more spans than this is replaced by a new era when it is given to a client. It has room
+/// for the starts of two eras, because a join may undo both.
+pub(super) const LINEAGE_SPANS_MAX: usize = 256;
 /// A lineage with more spans than this is replaced too, unless a version defers that.
 const LONG_SPANS: usize = 64;
 

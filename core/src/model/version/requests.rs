@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   per write, newest first:  kind and actor, or 0 for an edit of the last actor │ counter │ length of its span │ mark, 16 B
-//!   if a coordinator has begun an era:  0, 0, 1 │ length │ the lineage that the era stands for
+//!   if a coordinator has begun an era:  0, 0, 1 │ length │ the lineages that up to two eras stand for
 //!   if the client named requests of unreceived writes:  0, 0, 0 │ per request: its hash, 8 B
 //! ```
 //!
@@ -109,10 +109,15 @@ impl Requests {
         std::iter::from_fn(move || take_write(&mut rest, &mut actor)).take(REQUESTS_MAX)
     }
 
-    /// Appends the lineage that an era stands for (see `eras`). It must directly follow the writes.
-    pub(crate) fn add_era_start(&mut self, start: &Lineage) {
+    /// Appends the lineages that eras stand for (see `eras`). They must directly follow the writes.
+    pub(crate) fn add_era_starts(&mut self, starts: &[Lineage]) {
+        if starts.is_empty() {
+            return;
+        }
         let (mut list, mut encoded) = (BytesMut::from(&self.list[..]), BytesMut::new());
-        start.put(&mut encoded);
+        for start in starts {
+            start.put(&mut encoded);
+        }
         list.put_slice(&ERA_START);
         list.bytes(&encoded);
         self.list = list.freeze();
@@ -151,7 +156,7 @@ impl Requests {
         named
     }
 
-    /// Returns the encoded start of an era, which may be empty, and the rest of the list.
+    /// Returns the encoded starts of eras, which may be empty, and the rest of the list.
     fn after_writes(&self) -> Option<(&[u8], &[u8])> {
         let (mut rest, mut actor) = (&self.list[..], None);
         while !rest.starts_with(&NAMED) {
@@ -193,14 +198,14 @@ impl Version {
         self.ancestry.iter().flat_map(|ancestry| &ancestry.requests).any(|requests| requests.defers_era)
     }
 
-    /// Returns the lineage that the document's latest era stands for, if a coordinator has begun one.
-    pub(super) fn era_start(&self) -> Option<Lineage> {
+    /// Returns the lineages that the document's latest eras stand for, if a coordinator has begun any.
+    pub(super) fn era_starts(&self) -> impl Iterator<Item = Lineage> {
         // Most documents never have an era, and their puts should not decode the list for one.
-        let ancestry =
-            self.ancestry.as_ref().filter(|it| it.lineage.era.is_some() || it.lineage.is_long())?;
-        let requests = ancestry.requests.as_ref()?;
-        let encoded = requests.list.slice_ref(requests.after_writes()?.0);
-        Lineage::read(&mut Reader::new(encoded)).ok()
+        let ancestry = self.ancestry.as_ref().filter(|it| it.lineage.era.is_some() || it.lineage.is_long());
+        let requests = ancestry.and_then(|ancestry| ancestry.requests.as_ref());
+        let encoded = requests.and_then(|it| Some(it.list.slice_ref(it.after_writes()?.0)));
+        let mut reader = Reader::new(encoded.unwrap_or_default());
+        std::iter::from_fn(move || Lineage::read(&mut reader).ok())
     }
 
     /// Returns the writes that the version builds on and that its coordinator had not received, if there are any.
@@ -328,7 +333,7 @@ mod tests {
         let stored = Requests { list: Bytes::from(parts.concat()), ..Requests::default() };
 
         let mut encoded = Requests::join(std::slice::from_ref(&writes), REQUESTS_MAX);
-        encoded.add_era_start(&start);
+        encoded.add_era_starts(std::slice::from_ref(&start));
         assert_eq!(encoded, stored);
         assert_eq!(Vec::from_iter(stored.iter()), writes);
         assert_eq!(stored.after_writes().unwrap().0, start_bytes);

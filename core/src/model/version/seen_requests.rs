@@ -89,7 +89,7 @@ impl KeyState {
         for (_, version) in siblings.iter() {
             // The client has also seen the writes that its era stands for. Few reads need to decode them.
             let before_era = LazyCell::new(|| {
-                version.era_start().filter(|start| lineage.begins_after(start)).unwrap_or_default()
+                version.era_starts().find(|start| lineage.begins_after(start)).unwrap_or_default()
             });
             let seen = version
                 .requests()

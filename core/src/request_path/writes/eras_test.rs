@@ -11,12 +11,12 @@ use crate::model::version::{Context, Era, KeyState, Lineage, Shown};
 #[test]
 #[ignore = "long: runs many edits"]
 fn editors_keep_saving_beside_each_other() {
-    check(merge_at_write(), "ada=130 ben=130 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
+    check(merge_at_write(), "ada=260 ben=260 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         let mut ben = ada.clone();
         scene.update(a, "cy=1");
         scene.save(a, &mut ada, "ada=0");
-        for round in 1..=130 {
+        for round in 1..=260 {
             scene.save(b, &mut ben, &format!("ben={round}"));
             scene.save(b, &mut ada, &format!("ada={round}"));
         }
@@ -205,6 +205,27 @@ fn three_eras_are_joined() {
 }
 
 #[test]
+#[ignore = "long: restarts a node many times"]
+fn version_is_delayed_through_two_eras() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    lengthen_lineage(scene);
+    scene.cluster.isolate(0);
+    first_edit(scene, "ada=1");
+    scene.update(2, "cy=1");
+    let delayed = take_copy(scene, 2);
+    begin_era(scene);
+    let mut ben = scene.read(0);
+    scene.receive(1, &delayed);
+    assert_eq!(scene.heal(), "ada=1 cy=1 id=1 n=20");
+    // Both sides undo the two eras, while an editor goes on in the second.
+    scene.set_links(false);
+    scene.update(1, "ada= cy=2");
+    scene.update(0, "x=1");
+    scene.save(2, &mut ben, "ben=1");
+    assert_eq!(scene.heal(), "ben=1 cy=2 id=1 n=20 x=1");
+}
+
+#[test]
 fn concurrent_deletes_begin_no_era() {
     check(merge_at_write(), "a=1 cy=1 id=1 new=1 x=1 y=1", &[], |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
@@ -249,9 +270,10 @@ fn later_blind_put_wins_in_an_era() {
 
 /// Like [`begin_era`], but node 2 is cut off and lacks the document.
 fn begin_era_without_node(scene: &mut Scene) {
-    // The first era could be undone, because its start has no era either.
-    begin_era(scene);
-    begin_era(scene);
+    // The first two eras could be undone, because the start of the first has no era either.
+    for _ in 0..3 {
+        begin_era(scene);
+    }
     scene.update(0, "id=2 n=");
     scene.cut_off(2);
     scene.cluster.run_for(1_000);

@@ -73,9 +73,9 @@ impl Write {
             None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
         };
         let siblings = &*siblings.in_common_era(Some(&lineage));
-        let mut era_start = siblings.inherited_era_start(&lineage);
-        if self.begins_era(ctx, cluster_view, siblings, &lineage, issued) {
-            era_start = Some(lineage.clone());
+        let begins_era = self.begins_era(ctx, cluster_view, siblings, &lineage, issued);
+        let era_starts = siblings.inherited_era_starts(&lineage, begins_era);
+        if begins_era {
             lineage = lineage.shortened();
         }
         let read = lineage.clone();
@@ -100,7 +100,7 @@ impl Write {
         let sources = Sources { siblings, inputs: inputs.as_deref(), pasts: &pasts, read: &read };
         let requests = lists_requests(cluster_view).then(|| Requests {
             defers_era,
-            ..self.requests(ctx, cluster_view, sources, era_start.as_ref(), request)
+            ..self.requests(ctx, cluster_view, sources, &era_starts, request)
         });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);

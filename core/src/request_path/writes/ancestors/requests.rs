@@ -18,14 +18,14 @@ impl Write {
         ctx: &StepContext,
         cluster_view: &ClusterView,
         sources: Sources,
-        era_start: Option<&Lineage>,
+        era_starts: &[Lineage],
         own: Option<StoredRequest>,
     ) -> Requests {
         let Sources { siblings, read, .. } = sources;
         let (seen, settled_at) = (self.seen(), self.settled_at(ctx, cluster_view.membership));
         let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
         let descends_from =
-            |dot| read.dots.contains(dot) || era_start.is_some_and(|it| it.dots.contains(dot));
+            |dot| read.dots.contains(dot) || era_starts.iter().any(|it| it.dots.contains(dot));
         // Under the other settings, a delete still counts against the concurrent writes that have yet to arrive.
         let update_wins = self.target.entry.settings.delete_semantics == DeleteSemantics::UpdateWins;
         let mut lists = vec![Vec::from_iter(own)];
@@ -50,9 +50,7 @@ impl Write {
             unreceived: self.unreceived(ctx, cluster_view, sources),
             ..Requests::join(&lists, limit)
         };
-        if let Some(start) = era_start {
-            requests.add_era_start(start);
-        }
+        requests.add_era_starts(era_starts);
         if !requests.unreceived.intersection(&read.dots).is_empty()
             && let Some(context) = self.stored_context()
         {
