@@ -6,14 +6,16 @@
 
 use super::steps::is_own_edit;
 use super::work::Work;
-use crate::base::id::{ActorId, Dot};
-use crate::model::version::{Ancestor, DotSet, EDITS_MAX, Edits, Lineage};
+use crate::base::id::Dot;
+use crate::model::version::{Ancestor, DotSet, EDITS_MAX, Edits, Lineage, Stamp};
 
 /// What a version keeps of its history.
 pub(super) struct History<'a> {
     /// Its values, earliest first.
     pub(super) values: Vec<&'a Ancestor>,
     pub(super) edits: &'a Edits,
+    /// All its joins from after this stamp are among the values.
+    pub(super) dropped_join: Stamp,
     pub(super) work: &'a Work,
 }
 
@@ -67,25 +69,16 @@ impl<'a> History<'a> {
 
     /// Returns whether one coordinator made all these writes, and had `start` before the first.
     ///
-    /// One of them could still be a blind or unmerged put. The write that joined it has then pinned it, so its absence
-    /// counts only while that pin would last.
+    /// One of them could still be a blind or unmerged put. Its join with the others is then among the values, unless that
+    /// has been dropped too.
     fn is_run(&self, start: &Ancestor, writes: &DotSet) -> bool {
         let [span] = writes.spans() else { return false };
-        let is_own = start.dot.is_some_and(|dot| dot.actor == span.actor && dot.counter <= span.after);
-        if is_own && !self.is_built_on(span.actor, writes) {
-            return true;
+        if self.dropped_join > start.stamp {
+            return false;
         }
-        // A write pins only values that it descends from, and the pins of later writes end no sooner.
-        start.pin.is_some_and(|pin| writes.contains(pin.by) && self.is_first(pin.by, writes))
-    }
-
-    /// Returns whether another coordinator has built on one of these writes of `actor`, which can end their pins.
-    fn is_built_on(&self, actor: ActorId, writes: &DotSet) -> bool {
-        let mut others = self.scan().filter(|value| value.dot.is_some_and(|dot| dot.actor != actor));
-        others.any(|value| {
-            self.work.add_intersection();
-            !value.lineage.dots.intersection(writes).is_empty()
-        })
+        let is_own = start.dot.is_some_and(|dot| dot.actor == span.actor && dot.counter <= span.after);
+        // A write pins only values that it descends from.
+        is_own || start.pin.is_some_and(|pin| writes.contains(pin.by) && self.is_first(pin.by, writes))
     }
 
     /// Returns whether the list of edits shows that none of these writes precedes `write`.
@@ -101,8 +94,8 @@ impl<'a> History<'a> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::base::id::Millis;
-    use crate::model::version::{AppliedEdit, EditId, Pin, Stamp, StoredEdit};
+    use crate::base::id::{ActorId, Millis};
+    use crate::model::version::{AppliedEdit, EditId, Pin, StoredEdit};
 
     fn dot((actor, counter): (u64, u64)) -> Dot {
         Dot { actor: ActorId(actor), counter }
@@ -132,6 +125,10 @@ pub(super) mod tests {
 
     /// Returns whether the step from the first value to the last is proven, if actor 2 has made all listed edits.
     fn is_proven(values: &[&Ancestor]) -> bool {
+        is_proven_after(Stamp::default(), values)
+    }
+
+    fn is_proven_after(dropped_join: Stamp, values: &[&Ancestor]) -> bool {
         let after = values[values.len() - 1];
         let edit = |counter| AppliedEdit {
             at: Millis(0),
@@ -140,7 +137,7 @@ pub(super) mod tests {
         };
         let edits =
             Edits::join((1..=after.lineage.dots.last(ActorId(2))).map(edit).collect(), None, EDITS_MAX);
-        History { values: values.to_vec(), edits: &edits, work: &Work::new(2) }
+        History { values: values.to_vec(), edits: &edits, dropped_join, work: &Work::new(2) }
             .has_only_runs(values[0], after)
     }
 
@@ -163,12 +160,12 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn ended_pin_may_hide_a_blind_put() {
+    fn dropped_join_may_hide_a_blind_put() {
         let [before, middle, last] = [1, 2, 3].map(|counter| version(&[(2, counter)]));
-        let other = version(&[(2, 3), (3, 1)]);
+        let later = before.stamp.next();
         assert!(is_proven(&[&before, &last]));
-        assert!(!is_proven(&[&before, &last, &other]));
-        assert!(is_proven(&[&before, &middle, &last, &other]));
+        assert!(!is_proven_after(later, &[&before, &last]));
+        assert!(is_proven_after(later, &[&before, &middle, &last]));
     }
 
     #[test]

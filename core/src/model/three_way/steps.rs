@@ -228,7 +228,9 @@ impl<'a> Kept<'a> {
             None => chain(self.pasts, version, self.chains.len()),
         };
         let values = places.iter().map(|place| self.at(*place)).collect();
-        let history = History { values, edits: &self.pasts[version].edits, work: &self.work };
+        let dropped_join =
+            places.iter().map(|place| self.pasts[place.0].dropped_join()).max().unwrap_or_default();
+        let history = History { values, edits: &self.pasts[version].edits, dropped_join, work: &self.work };
         if !before.has_value || history.has_only_runs(before, after) {
             return true;
         }

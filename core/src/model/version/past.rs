@@ -1,7 +1,7 @@
 //! The earlier values that a version keeps, so that a three-way merge can find a common ancestor.
 //!
 //! ```text
-//!   past      header? │ ancestors
+//!   past      header? │ ancestors │ (128, the stamp of the newest dropped join)?
 //!   header    flags │ the version's own edit? │ its own pin? │ the edits that it contains      if it merges at write
 //!   ancestor  flags │ lineage │ stamp │ dot? │ content type? │ (reference, delta)? │ edit? │ pin?
 //! ```
@@ -35,6 +35,9 @@ const EDIT_DOTS: u8 = 32;
 /// Qualifies an edit. It exists since protocol 9.
 const LACKS_BASE: u8 = 64;
 const HEADER: u8 = 128;
+/// Follows the ancestors in place of their flags. It reads as a malformed ancestor, so a node that expects nothing more
+/// stops there.
+const DROPPED_JOIN: u8 = 128;
 
 /// What a version records of its history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +99,8 @@ pub struct Past {
     restored_bytes: usize,
     /// The newest edits that the version contains.
     pub(crate) edits: Edits,
+    /// What [`Past::dropped_join`] returns, if the version has recorded it.
+    pub(crate) recorded_join: Option<Stamp>,
 }
 
 impl Past {
@@ -107,6 +112,7 @@ impl Past {
             values: vec![value],
             restored_bytes: 0,
             edits: Edits::default(),
+            recorded_join: None,
         }
     }
 
@@ -131,8 +137,15 @@ impl Past {
         if reader.remaining() > 0 {
             past.reserve(USUAL_ENTRIES);
         }
-        while reader.remaining() > 0 && past.ancestors.len() <= PAST_ENTRIES_MAX {
-            let Ok((ancestor, delta)) = read_ancestor(&mut reader, past.ancestors.len()) else { break };
+        while reader.remaining() > 0 {
+            let Ok(flags) = reader.u8("ancestor flags") else { break };
+            if flags == DROPPED_JOIN {
+                past.recorded_join = read_stamp(&mut reader).ok();
+                break;
+            }
+            let Ok((ancestor, delta)) = read_ancestor(&mut reader, flags, past.ancestors.len()) else {
+                break;
+            };
             past.push(ancestor, delta, None);
         }
         past
@@ -156,6 +169,17 @@ impl Past {
             self.values[index] = Some(value);
         }
         self.values[index].clone()
+    }
+
+    /// Returns a stamp after which the version descends from no join but those among its ancestors. A value that has not
+    /// recorded one, as when its past did not fit, may have dropped any join.
+    pub(crate) fn dropped_join(&self) -> Stamp {
+        let own = &self.ancestors[0];
+        self.recorded_join.unwrap_or(if own.dot.is_some() && own.has_value {
+            own.stamp
+        } else {
+            Stamp::default()
+        })
     }
 
     /// Returns the dots of the kept puts whose base is unknown.
@@ -234,7 +258,7 @@ impl Past {
             BytesMut::with_capacity(delta_bytes + self.edits.0.len() + 96 * self.ancestors.len());
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         let Ancestor { edit, pin, .. } = self.ancestors[0];
-        if !self.edits.0.is_empty() || pin.is_some() {
+        if !self.edits.0.is_empty() || pin.is_some() || self.recorded_join.is_some() {
             buffer.put_u8(HEADER | EDIT_DOTS | edit_flags(edit) | flag(pin.is_some(), PINNED));
             put_edit(&mut buffer, edit);
             put_pin(&mut buffer, pin);
@@ -262,6 +286,10 @@ impl Past {
             }
             put_edit(&mut buffer, ancestor.edit);
             put_pin(&mut buffer, ancestor.pin);
+        }
+        if let Some(stamp) = self.recorded_join {
+            buffer.put_u8(DROPPED_JOIN);
+            put_stamp(&mut buffer, stamp);
         }
         buffer.freeze()
     }
@@ -324,8 +352,14 @@ fn read_header(reader: &mut Reader) -> Result<(Option<StoredEdit>, Option<Pin>, 
     Ok((edit, pin, if flags & EDIT_DOTS != 0 { Edits(edits) } else { Edits::default() }))
 }
 
-fn read_ancestor(reader: &mut Reader, index: usize) -> Result<(Ancestor, Option<(usize, Bytes)>), Malformed> {
-    let flags = reader.u8("ancestor flags")?;
+fn read_ancestor(
+    reader: &mut Reader,
+    flags: u8,
+    index: usize,
+) -> Result<(Ancestor, Option<(usize, Bytes)>), Malformed> {
+    if index > PAST_ENTRIES_MAX {
+        return Err(Malformed("number of ancestors"));
+    }
     let (lineage, stamp) = (Lineage::read(reader)?, read_stamp(reader)?);
     let dot = if flags & HAS_DOT != 0 { Some(read_dot(reader)?) } else { None };
     let content_type = if flags & TYPED != 0 { Some(reader.bytes("content type")?) } else { None };
@@ -351,6 +385,33 @@ impl Version {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::id::ActorId;
+    use crate::model::version::Content;
+
+    #[test]
+    fn dropped_join_follows_the_ancestors() {
+        let dot = Dot { actor: ActorId(1), counter: 1 };
+        let [joined, written] = [5, 9].map(|millis| Stamp { millis, logical: 0 });
+        let version = |past| Version {
+            content: Content::Value(Bytes::new()),
+            stamp: written,
+            content_type: None,
+            request: None,
+            receipt: None,
+            expires_at: None,
+            ancestry: Some(Box::new(Ancestry { lineage: Lineage::default(), past, requests: None })),
+        };
+        let mut past = Past::of(dot, &version(Bytes::new()));
+        assert_eq!(past.dropped_join(), written);
+
+        past.recorded_join = Some(joined);
+        assert_eq!(past.encode()[..], [HEADER | EDIT_DOTS, 0, 128, 5, 0]);
+        for _ in 0..PAST_ENTRIES_MAX {
+            past.push(past.ancestors[0].clone(), Some((0, Bytes::new())), None);
+        }
+        let read = Past::of(dot, &version(past.encode()));
+        assert_eq!((read.ancestors.len(), read.dropped_join()), (PAST_ENTRIES_MAX + 1, joined));
+    }
 
     #[test]
     fn ids_without_dots_are_skipped() {

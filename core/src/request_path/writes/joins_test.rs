@@ -4,6 +4,7 @@ use super::document_scene_test::*;
 use crate::base::mutant::Mutant;
 use crate::model::catalog::Settings;
 use crate::model::request::{Basis, Level, Operation, Outcome, Resolution, Want};
+use crate::model::version::{KeyState, Past};
 use crate::scenario::values;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
@@ -134,6 +135,32 @@ fn long_partition_needs_no_guess() {
     }
     assert_eq!(scene.heal(), "id=1 n0=20 n1=20 n2=20");
     assert!(!is_guess(scene, 0, Level::All));
+}
+
+#[test]
+fn dropped_join_is_remembered() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    scene.split_at("id=1");
+    let past = |scene: &Scene| {
+        let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
+        let (dot, version) = siblings.iter().next().unwrap();
+        Past::of(*dot, version)
+    };
+    let created = past(scene).ancestors()[0].stamp;
+    let blind = scene.put("ada=1", Basis::Blind, None, None);
+    scene.send(0, &blind);
+    scene.count(0, "n", 20);
+    assert!(past(scene).dropped_join() <= created, "the join is pinned");
+
+    // The pin ends once the only other coordinator has built on the join.
+    scene.heal();
+    scene.set_links(false);
+    scene.update(1, "ben=1");
+    scene.heal();
+    scene.count(0, "n", 20);
+    let past = past(scene);
+    assert!(past.ancestors().iter().all(|kept| kept.dot.is_some()));
+    assert!(past.dropped_join() > created);
 }
 
 /// Lets three editors add, change and remove fields of their own at random nodes, which exchange states only now and

@@ -32,7 +32,7 @@ use crate::runtime::draft::Issued;
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 use lineage::span_start;
-use past::{during_failover, edits_after, keep, within};
+use past::{dropped_join, during_failover, edits_after, keep, within};
 
 /// How many writes may have reached a primary after its last message.
 const IN_FLIGHT: usize = 2;
@@ -208,6 +208,11 @@ impl Write {
         let mut past =
             keep(Past::alone(own, Some(value.clone())), &mut pasts, &candidates, order, value.len());
         past.edits = edits;
+        if self.target.entry.settings.merge_at_write && requests.is_some() {
+            // A client's own merge of siblings is a join that no version keeps.
+            past.recorded_join =
+                Some(if lacks_base { issued.stamp } else { dropped_join(&past, &pasts, &seen, &read) });
+        }
         let encoded = past.encode();
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
         let lineage = past.ancestors()[0].lineage.clone();

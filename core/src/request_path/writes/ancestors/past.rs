@@ -2,7 +2,7 @@
 
 use super::Place;
 use crate::base::id::Millis;
-use crate::model::version::{Ancestor, AppliedEdit, DotSet, Edits, Lineage, PAST_ENTRIES_MAX, Past};
+use crate::model::version::{Ancestor, AppliedEdit, DotSet, Edits, Lineage, PAST_ENTRIES_MAX, Past, Stamp};
 use crate::request_path::writes::pins::PINNED_BYTES_MAX;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -132,6 +132,24 @@ pub(super) fn keep(
         unpinned += usize::from(!is_pinned);
     }
     past
+}
+
+/// Returns the stamp of the newest join that a new version descends from, and that its `past` does not keep. Any value
+/// that no version has stored may be a join. The version's client has `seen` these dots, and had the lineage `read`.
+pub(super) fn dropped_join(past: &Past, pasts: &[Past], seen: &DotSet, read: &Lineage) -> Stamp {
+    let mut newest = pasts.iter().map(Past::dropped_join).max().unwrap_or_default();
+    for source in pasts {
+        let is_replaced = source.ancestors()[0].dot.is_some_and(|dot| seen.contains(dot));
+        for join in source.ancestors().iter().filter(|it| it.dot.is_none() && it.has_value) {
+            if join.stamp > newest
+                && (is_replaced || join.lineage.within(read))
+                && !past.ancestors().iter().any(|kept| kept.lineage == join.lineage)
+            {
+                newest = join.stamp;
+            }
+        }
+    }
+    newest
 }
 
 /// Returns the index of the value in `past` that was written soonest after `ancestor`, and so is likely to
