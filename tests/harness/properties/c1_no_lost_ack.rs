@@ -18,7 +18,7 @@ use crate::sim::plugins;
 use merganser_core::base::id::Dot;
 use merganser_core::model::catalog::DeleteSemantics;
 use merganser_core::model::plugin::World;
-use merganser_core::model::version::KeyState;
+use merganser_core::model::version::{Fragments, KeyState};
 use std::collections::BTreeSet;
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) {
@@ -150,6 +150,17 @@ fn is_hidden_by_delete(history: &History, ack: &Acknowledgement) -> bool {
         return (has_met_reset && !knew_epoch)
             || deletes(history, write.key)
                 .any(|it| it.begun_us <= ack.at_us && it.awaited_until_us >= write.begun_us);
+    }
+    // A delete that was not over when the write began can reset another attempt of it, and so removes all of them.
+    let request = first.attempts().iter().find(|attempt| attempt.dot == ack.dot).map(|it| it.request);
+    let has_reset_other_attempt = |state: &Fragments| {
+        let mut attempts = state.attempts().iter().filter(|attempt| Some(attempt.request) == request);
+        !state.covers(ack.dot) && attempts.any(|other| state.removed.contains(other.dot))
+    };
+    if states.iter().any(has_reset_other_attempt)
+        && deletes(history, write.key).any(|it| it.awaited_until_us >= write.begun_us)
+    {
+        return true;
     }
     let was_received = |delete: &Op| {
         delete.acknowledged

@@ -107,8 +107,8 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
 /// Checks the latest acknowledgement: if it reported no sibling to a conditional write, no concurrent
 /// conditional write got the same report.
 ///
-/// `is_retired` tells whether a replica has removed a dot from the key's context. Such a write has been replaced, even
-/// if no writer had seen it: a put also replaces the versions that its coordinator merges into it.
+/// `is_retired` tells whether a replica has removed a dot from the key's context. Such a write, like a collected one, has
+/// been replaced even if no writer had seen it: a put also replaces the versions that its coordinator merges into it.
 pub fn on_sole_winner(history: &History, is_retired: impl Fn(Dot) -> bool) -> Check {
     let Some((last, earlier)) = history.acknowledgements.split_last() else { return Ok(()) };
     let Some(seen_by_last) = &last.sole_winner else { return Ok(()) };
@@ -116,8 +116,8 @@ pub fn on_sole_winner(history: &History, is_retired: impl Fn(Dot) -> bool) -> Ch
     // Every later read for the condition of `to` finds such a write.
     let is_visible = |ack: &Acknowledgement, to: &Acknowledgement| {
         let Some(fact) = history.dots.get(&ack.dot) else { return false };
-        let is_live =
-            !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot) && !is_retired(ack.dot);
+        let is_removed = is_retired(ack.dot) || history.was_collected(key, ack.dot, fact.stamp);
+        let is_live = !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot) && !is_removed;
         is_live
             && history.overlaps(ack, to.condition_read)
             && !history.may_miss(ack, last.at_us, None)
