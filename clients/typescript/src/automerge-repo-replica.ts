@@ -5,7 +5,7 @@ import { byteLength, type Change, OPERATION_BYTES_MAX, readChanges } from "./aut
 import { AutomergeKey, type Status } from "./automerge-key.js";
 import { InvalidArgument, InvalidValue, NotFound, Unresolved } from "./errors.js";
 import type { Gateway } from "./gateway.js";
-import { Identity } from "./identity.js";
+import { Identity, type Seen } from "./identity.js";
 import { EMPTY } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
 
@@ -14,8 +14,10 @@ const UNSAVED_BYTES_MAX = 32 << 10;
 const CHANGE_OPERATIONS_MAX = 200;
 /** Beyond this, a client gets the compressed document. A long history would overflow its socket at each reconnect. */
 const CHANGES_BYTES_MAX = 4 << 20;
-/** A name in automerge-repo is a random id that belongs to one document, so the key's existence is its only mark. */
-const EXISTS = 0;
+// A name in automerge-repo is a random id that belongs to one document, so its only marks are that the key has changes,
+// and that it exists. They differ because any gateway's anchor makes the key exist, even one that follows a delete.
+const HISTORY = 0;
+const EXISTS = 1;
 
 export interface ReplicaHandlers {
   /** Gets the changes that came from the cluster or from another gateway. */
@@ -28,8 +30,8 @@ export class Replica {
   readonly #keyspace: Keyspace;
   readonly #key: AutomergeKey;
   readonly #identity: Identity;
-  /** The context of the latest read that found the document. */
-  #context: Uint8Array | undefined;
+  /** The latest read that found as much of the document as any before it. */
+  #seen: Seen = { ids: [], context: undefined };
   readonly #handlers: ReplicaHandlers;
   /** Only its backend changes, because the gateway has no use for the content as JavaScript objects. */
   readonly #doc = Automerge.init();
@@ -46,9 +48,10 @@ export class Replica {
     this.#identity = new Identity(gateway, name, {
       read: async (options) => {
         const status = await this.#key.status(options);
-        return { ...status, ids: status.exists ? [EXISTS] : [] };
+        return { ...status, ids: idsOf(status) };
       },
-      isAuthor: () => false,
+      // Neither id can come from a template, so each is a mark by itself.
+      isAuthor: () => true,
     });
     this.#handlers = handlers;
     // The backend would otherwise keep a patch for each change.
@@ -126,9 +129,9 @@ export class Replica {
       throw new InvalidArgument(`the keyspace ${this.#keyspace.name} needs the plugin of release 0.1.3 or later`);
     }
     if (status.heads.length === 0 && status.unresolved !== undefined) throw new Unresolved(status.unresolved);
-    if (status.exists) this.#context = status.context;
-    if (!status.exists || !this.#identity.isRecorded) {
-      failIfDeleted(await this.#identity.check({ ids: [EXISTS], context: this.#context }));
+    this.#see(idsOf(status), status.context);
+    if (status.heads.length === 0 || !this.#identity.isRecorded) {
+      this.#failIfDeleted(await this.#identity.check(this.#seen));
     }
     if (!status.heads.every((hash) => this.has(hash))) {
       const incoming = await this.#key.fetch(this.#doc, this.#fetched, status);
@@ -187,9 +190,17 @@ export class Replica {
   async #recordAnchor(): Promise<Status> {
     const status = await this.pull();
     const context = status.exists ? status.context : await this.#key.create();
-    this.#context = context;
-    failIfDeleted(await this.#identity.recordAnchor(EXISTS, context, []));
+    if (!status.exists) this.#see([EXISTS], context);
+    this.#failIfDeleted(await this.#identity.recordAnchor(EXISTS, context, []));
     return { ...status, exists: true, context };
+  }
+
+  #see(ids: number[], context: Uint8Array): void {
+    if (ids.length > 0 && ids.length >= this.#seen.ids.length) this.#seen = { ids, context };
+  }
+
+  #failIfDeleted(isDeleted: boolean): void {
+    if (isDeleted || this.#identity.isDeletedCopy([HISTORY, EXISTS])) throw new NotFound("the document was deleted");
   }
 
   #hashesSince(heads: Automerge.Heads): Set<string> {
@@ -197,8 +208,9 @@ export class Replica {
   }
 }
 
-function failIfDeleted(isDeleted: boolean): void {
-  if (isDeleted) throw new NotFound("the document was deleted");
+function idsOf({ exists, heads }: Status): number[] {
+  if (!exists) return [];
+  return heads.length > 0 ? [HISTORY, EXISTS] : [EXISTS];
 }
 
 /** Explains why a read lacks a change that was written. A merge that is still pending is no refusal. */

@@ -39,6 +39,8 @@ interface IdentityRecord {
   anchor?: number;
   /** Marks of the copies that are older than the anchor. They prove nothing, because the key may never get them. */
   authors: Mark[];
+  /** Set by release 0.1.4, which stored no anchor, if the first content had no known author. */
+  hasTemplate?: boolean;
 }
 
 const NO_RECORD: IdentityRecord = { generation: 0, live: [], context: "", deleted: [], authors: [] };
@@ -85,6 +87,7 @@ export class Identity {
   readonly #stop = new AbortController();
   #record = NO_RECORD;
   #generation: number | undefined;
+  #hasTemplate = false;
   /** The deleted marks that the room has refused from its start. Only its server can have brought them in. */
   #refused: number[] = [];
 
@@ -178,11 +181,14 @@ export class Identity {
     const entry = await relay.get(`identity/${partitionOf(documents, this.#name)}`, options);
     const before = { ...NO_RECORD, ...(entry.value && (parseJson(entry.value) as IdentityRecord)) };
     if (this.#generation === undefined) this.#record = before;
+    this.#hasTemplate ||= before.hasTemplate === true;
     const record = { ...before };
 
     // The room's own read also covers a document whose record is lost or not written yet.
     const isInDoubt = seen?.context?.length && !this.#isDeletedIn(before, seen.ids);
     const own = isInDoubt ? await this.#readSince(seen, this.#marksOf(seen.ids, [])) : undefined;
+    // A backup of the same document also lacks the anchor. The room decides by all that it has read.
+    if (first && own?.isGone && own.ids.length > 0) throw new Unavailable("the document has lost its anchor", false);
     const state = await this.#compare(record, own ?? (await this.#read()));
     if (seen && own?.isGone) {
       addDeleted(record, this.#marksOf(seen.ids, []), own);
@@ -194,19 +200,25 @@ export class Identity {
       addDeleted(record, first.authors, state);
     } else if (first && holds(state.ids, [first.anchor, ...record.live.flat()])) {
       record.anchor = first.anchor;
-      record.live = distinct([[first.anchor], ...record.live]).slice(0, LIVE_MARKS_MAX);
+      // The oldest marks stay, because a backup may hold no others.
+      record.live = distinct([...record.live.slice(0, LIVE_MARKS_MAX - 1), [first.anchor]]);
       record.authors = distinct([...record.authors, ...first.authors]).slice(-AUTHORS_MAX);
     } else if (first && state.unresolved === undefined) {
       throw new Unavailable("the replicas that answered lack the document's anchor", false);
     }
 
-    const isWritten = await this.#write(entry, record, before, options, first !== undefined);
+    // Sloppy quorums are chosen to keep saving while primaries are down, and the record's write needs its primaries.
+    const isRequired = first !== undefined && options.strict === true;
+    const isWritten = await this.#write(entry, record, before, options, isRequired);
     this.#record = isWritten ? record : { ...record, live: before.live };
     this.#generation ??= record.generation;
     return isDeleted;
   }
 
-  /** Unless the write is required, it fails only with `Changed`: a cluster that takes no writes can still be read. */
+  /**
+   * Unless the write is required, it fails only with `Changed`: a cluster that takes no writes can still be read. An
+   * error that retrying will not cure is only reported, so that it does not stop saves.
+   */
   async #write(
     entry: Entry,
     record: IdentityRecord,
@@ -220,7 +232,7 @@ export class Identity {
       await entry.putIfUnchanged(JSON.stringify(record), { ...options, ttlMs: RECORD_MS });
       return true;
     } catch (error) {
-      if (isRequired || (error instanceof Changed && !isSame)) throw error;
+      if (error instanceof Changed ? isRequired || !isSame : isRequired && isTemporary(error)) throw error;
       if (!(error instanceof Changed)) this.#report(error);
       return false;
     }
@@ -253,7 +265,7 @@ export class Identity {
     if (known.length >= LIVE_MARKS_MAX) return known.slice(0, LIVE_MARKS_MAX);
     const marks = [...known];
     // Any one of these ids may be that of an unnoticed template, so they count only together.
-    if (known.length === 0 && ids.length > 0) marks.push(ids.slice(0, MARK_IDS_MAX));
+    if (known.length === 0 && ids.length > 0 && !this.#hasTemplate) marks.push(ids.slice(0, MARK_IDS_MAX));
     for (const id of ids) if (this.#source.isAuthor(id)) marks.push([id]);
     return distinct(marks).slice(0, LIVE_MARKS_MAX);
   }
@@ -278,6 +290,8 @@ export class Identity {
     const lacksDocument = (state: KeyState): boolean =>
       isReplaced ? ids.length > 0 && !holdsAny(state.ids, ids) : lacksAll(state.ids, marks);
     let state = await this.#read();
+    // After a sloppy write, only fallback replicas may have the document.
+    if (!isReplaced && !this.#gateway.documents.options({}).strict) return later(state, false);
     // The gateway's own quorum may miss a live document: rotating the signing key also invalidates contexts, and
     // unreachable replicas look like a collected tombstone.
     if (lacksDocument(state)) state = await this.#read({ read: isReplaced ? "quorum" : "all", strict: true });

@@ -60,8 +60,6 @@ export class Room {
   readonly #identity: Identity;
   readonly #announced = new Set<number>();
   readonly #anchor = randomInt(2 ** 32);
-  /** The context of the write that stored the anchor. */
-  #anchorContext: Uint8Array | undefined;
   /** Whether the document had a recorded anchor when it was loaded, which all of the room's clients then receive. */
   #wasAnchored = false;
   #relay: RoomRelay | undefined;
@@ -163,10 +161,10 @@ export class Room {
     const update = anchorUpdate(this.#anchor);
     // With this origin it is no user's edit, for which Hocuspocus would keep the document open and run its store hooks.
     Y.applyUpdate(this.#awareness.doc, update, new Relayed("anchor"));
-    this.#anchorContext ??= await store(update);
+    const context = await store(update);
     // A full document refuses the anchor. Its marks were recorded when it was loaded.
-    if (!this.#anchorContext) return false;
-    const isDeleted = await this.#identity.recordAnchor(this.#anchor, this.#anchorContext, this.#clients());
+    if (!context) return false;
+    const isDeleted = await this.#identity.recordAnchor(this.#anchor, context, this.#clients());
     return isDeleted || this.#identity.hasDeletedCopy(this.#clients());
   }
 

@@ -308,6 +308,29 @@ test("changes that were recorded but never saved are admitted", async (t) => {
   Object.assign(node, { writes: "succeed", afterRecord: undefined });
 });
 
+test("a late anchor of another gateway does not undo a delete", async (t) => {
+  const node = nodeWithDocument();
+  const first = await serve(t, node);
+  const { repo } = await first.connect();
+  const handle = await repo.find<Fields>(DOCUMENT);
+  const messages = messagesOf(handle);
+  await until(() => node.identity && acknowledged(handle).length > 0);
+  await first.close();
+  node.doc = Automerge.init();
+  await (await serve(t, node)).connect({}, repo);
+  await until(() => messages.length > 0 || node.doc?.tea);
+  assert.deepEqual([messages[0]?.merganser, node.doc.tea], ["deleted", undefined]);
+});
+
+test("an anchor is not recorded as history, which an earlier release would take for a delete", async (t) => {
+  const node = new AutomergeNode();
+  let live: number[][] | undefined;
+  node.afterRecord = () => (live ??= (JSON.parse(String(node.identity)) as { live: number[][] }).live);
+  const handle = (await (await serve(t, node)).connect()).repo.create<Fields>({ tea: 1 });
+  await until(() => acknowledged(handle).includes("tea"));
+  assert.deepEqual(live, [[1]]);
+});
+
 test("an expired socket gets nothing, and closes after its pong", async (t) => {
   const { rooms } = await serve(t, nodeWithDocument());
   const { socket, calls } = recordingSocket(t);

@@ -6,7 +6,7 @@ import { InvalidContext, Stale, Unavailable } from "../src/errors.js";
 import { Gateway } from "../src/gateway.js";
 import { Identity, type KeyState } from "../src/identity.js";
 import type { QueryOptions } from "../src/options.js";
-import { RoomNode } from "./room-node.js";
+import { DOWN, RoomNode } from "./room-node.js";
 
 const [TEMPLATE, ADA, BEN, EVE, ANCHOR] = [0, 1, 2, 3, 4];
 const context = Buffer.from("read");
@@ -29,9 +29,10 @@ class Key {
   }
 }
 
-async function start(t: TestContext, ids: number[]) {
+async function start(t: TestContext, ids: number[], { strict = true } = {}) {
   const [node, key] = [new RoomNode(), new Key()];
-  const gateway = new Gateway(await node.connect(t));
+  const options = await node.connect(t);
+  const gateway = new Gateway({ ...options, documents: options.documents.with({ strict }) });
   const open = async () => {
     const identity = new Identity(gateway, "note", {
       read: (options) => key.read(options),
@@ -130,6 +131,43 @@ test("an anchor that is deleted before its record stops the save", async (t) => 
   const { open, room } = await start(t, []);
   assert.ok(await room.recordAnchor(ANCHOR, context, [ADA]));
   assert.ok((await open()).isDeletedCopy([ADA]));
+});
+
+test("a backup from before many anchors is no delete", async (t) => {
+  const { key, open, room } = await start(t, [ADA, BEN]);
+  for (let anchor = ANCHOR; anchor < ANCHOR + 4; anchor++) {
+    key.ids.push(anchor);
+    await room.recordAnchor(anchor, context, [ADA, BEN, EVE]);
+  }
+  const copy = key.ids;
+  Object.assign(key, { ids: [ADA, BEN], contextError: REPLACED });
+  assert.ok(!(await open()).isDeletedCopy(copy));
+});
+
+test("with sloppy quorums, a document that all primaries lack may be live", async (t) => {
+  const { key, open, room } = await start(t, [], { strict: false });
+  key.ids = [ANCHOR];
+  await room.recordAnchor(ANCHOR, context, [ADA]);
+  Object.assign(key, { ids: [], contextError: STALE });
+  assert.ok(!(await room.check({ ids: [ANCHOR, ADA], context })));
+  assert.ok(!(await open()).isDeletedCopy([ANCHOR, ADA]));
+});
+
+test("with sloppy quorums, a first save does not wait for its record", async (t) => {
+  const { node, key, room } = await start(t, [], { strict: false });
+  key.ids = [ANCHOR];
+  node.recordFailure = DOWN;
+  assert.ok(!(await room.recordAnchor(ANCHOR, context, [ADA])));
+});
+
+test("a template that an earlier release has noted is no mark", async (t) => {
+  const { node, key, open } = await start(t, []);
+  node.identity = Buffer.from(JSON.stringify({ generation: 0, live: [], context: "", deleted: [], hasTemplate: true }));
+  key.ids = [TEMPLATE];
+  const room = await open();
+  key.ids = [];
+  assert.ok(await room.check({ ids: [TEMPLATE], context }));
+  assert.ok(!(await open()).isDeletedCopy([TEMPLATE]));
 });
 
 test("an anchor shows a delete although the template is stored again", async (t) => {

@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { Awareness } from "y-protocols/awareness";
 import * as Y from "yjs";
-import { DOWN, RoomNode, until } from "./room-node.js";
+import { MissingRight } from "../src/errors.js";
+import { failure } from "./node.js";
+import { DOWN, nodeWithText, RoomNode, until } from "./room-node.js";
 
 interface Tab {
   provider: { disconnect(): void; synced: boolean; awareness: Awareness | null };
@@ -121,6 +123,25 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     doc.getText().insert(1, "b");
     await until(() => node.text === "ab");
     node.recordFailure = undefined;
+  });
+
+  test("a record that can never be written is reported, and stops no save", async (t) => {
+    const node = new RoomNode();
+    node.recordFailure = failure({ missingRight: {} });
+    (await start(t, node, [])).open(docWith(updateWith("a")));
+    await until(() => node.text === "a" || node.failedRecords > 2);
+    assert.equal(node.text, "a");
+    assert.ok(node.errors.some((error) => error instanceof MissingRight));
+  });
+
+  test("a restore just after the anchor is no delete", async (t) => {
+    const node = nodeWithText("a");
+    const backup = node.state;
+    node.isWatchBehind = true;
+    const tab = (await start(t, node, [])).open(docWith(updateWith("a")));
+    node.afterSave = () => queueMicrotask(() => node.replace(backup));
+    await until(() => node.text === "aa" || tab.isRemoved());
+    assert.equal(node.text, "aa");
   });
 
   test("a document gets one anchor", async (t) => {
