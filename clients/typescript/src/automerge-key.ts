@@ -30,6 +30,8 @@ const PAUSE_MS = 250;
 
 /** The state of the cluster's copy when a sync begins. */
 export interface Status extends Pick<QueryResult, "context" | "unresolved" | "isPending"> {
+  /** Whether the read counted a fallback replica. */
+  isSloppy?: boolean | undefined;
   exists: boolean;
   heads: Automerge.Heads;
   /** The plugin asks for the operation `fold`, which makes later syncs cheaper. */
@@ -73,6 +75,7 @@ export class AutomergeKey {
       context: reply.context,
       unresolved: reply.unresolved,
       isPending: reply.isPending,
+      isSloppy: reply.acks?.sloppy,
     };
   }
 

@@ -54,6 +54,8 @@ export interface Seen {
 export interface KeyState extends Seen {
   context: Uint8Array;
   unresolved: string | undefined;
+  /** Whether the read counted a fallback replica, so that no primary may have these ids. */
+  isSloppy?: boolean | undefined;
 }
 
 /** A state that follows an earlier read. */
@@ -186,7 +188,7 @@ export class Identity {
 
     // The room's own read also covers a document whose record is lost or not written yet.
     const isInDoubt = seen?.context?.length && !this.#isDeletedIn(before, seen.ids);
-    const own = isInDoubt ? await this.#readSince(seen, this.#marksOf(seen.ids, [])) : undefined;
+    const own = isInDoubt ? await this.#readSince(seen, this.#marksOf(seen.ids, []), options.strict) : undefined;
     // A backup of the same document also lacks the anchor. The room decides by all that it has read.
     if (first && own?.isGone && own.ids.length > 0) throw new Unavailable("the document has lost its anchor", false);
     const state = await this.#compare(record, own ?? (await this.#read()));
@@ -209,7 +211,8 @@ export class Identity {
 
     // Sloppy quorums are chosen to keep saving while primaries are down, and the record's write needs its primaries.
     const isRequired = first !== undefined && options.strict === true;
-    const isWritten = await this.#write(entry, record, before, options, isRequired);
+    // A later read of all primaries can prove a delete only if one of them has had the marks.
+    const isWritten = state.isSloppy !== true && (await this.#write(entry, record, before, options, isRequired));
     this.#record = isWritten ? record : { ...record, live: before.live };
     this.#generation ??= record.generation;
     return isDeleted;
@@ -242,7 +245,7 @@ export class Identity {
   async #compare(record: IdentityRecord, read: KeyState): Promise<KeyState> {
     const seen = { ids: record.live.flat(), context: Buffer.from(record.context, "base64") };
     const isInDoubt = !holds(read.ids, seen.ids) || holdsAny(read.ids, record.deleted.flat());
-    const since = isInDoubt ? await this.#readSince(seen, record.live) : undefined;
+    const since = isInDoubt ? await this.#readSince(seen, record.live, true) : undefined;
     const state = since ?? read;
     if (state.unresolved !== undefined && !holds(state.ids, seen.ids)) return state;
 
@@ -270,8 +273,11 @@ export class Identity {
     return distinct(marks).slice(0, LIVE_MARKS_MAX);
   }
 
-  /** Reads the key, and decides whether it has lost the document of an earlier read, which had these marks. */
-  async #readSince({ ids, context }: Seen, marks: Mark[]): Promise<LaterState> {
+  /**
+   * Reads the key, and decides whether it has lost the document of an earlier read, which had these marks. Unless that
+   * read `wasStrict`, only fallback replicas may have the document.
+   */
+  async #readSince({ ids, context }: Seen, marks: Mark[], wasStrict: boolean | undefined): Promise<LaterState> {
     const later = (state: KeyState, isGone: boolean, isReplaced = false): LaterState => ({
       ...state,
       isGone: isGone && state.unresolved === undefined,
@@ -290,8 +296,7 @@ export class Identity {
     const lacksDocument = (state: KeyState): boolean =>
       isReplaced ? ids.length > 0 && !holdsAny(state.ids, ids) : lacksAll(state.ids, marks);
     let state = await this.#read();
-    // After a sloppy write, only fallback replicas may have the document.
-    if (!isReplaced && !this.#gateway.documents.options({}).strict) return later(state, false);
+    if (!isReplaced && wasStrict !== true) return later(state, false);
     // The gateway's own quorum may miss a live document: rotating the signing key also invalidates contexts, and
     // unreachable replicas look like a collected tombstone.
     if (lacksDocument(state)) state = await this.#read({ read: isReplaced ? "quorum" : "all", strict: true });

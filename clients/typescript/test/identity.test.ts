@@ -18,6 +18,7 @@ class Key {
   /** Whether a read without a context misses the document, unless it asks for more replicas. */
   lags = false;
   isReplicaDown = false;
+  isSloppy = false;
   contextError: Error | undefined;
   unresolved: string | undefined;
 
@@ -25,7 +26,7 @@ class Key {
     if (atLeast && this.contextError) return Promise.reject(this.contextError);
     if (read === "all" && this.isReplicaDown) return Promise.reject(new Unavailable("down", false));
     const ids = this.lags && !atLeast && read === undefined ? [] : this.ids;
-    return Promise.resolve({ ids, context, unresolved: this.unresolved });
+    return Promise.resolve({ ids, context, unresolved: this.unresolved, isSloppy: this.isSloppy });
   }
 }
 
@@ -146,11 +147,20 @@ test("a backup from before many anchors is no delete", async (t) => {
 
 test("with sloppy quorums, a document that all primaries lack may be live", async (t) => {
   const { key, open, room } = await start(t, [], { strict: false });
+  Object.assign(key, { ids: [ANCHOR], isSloppy: true });
+  await room.recordAnchor(ANCHOR, context, [ADA]);
+  Object.assign(key, { ids: [], isSloppy: false, contextError: STALE });
+  assert.ok(!(await room.check({ ids: [ANCHOR, ADA], context })));
+  assert.ok(!(await open()).isDeletedCopy([ANCHOR, ADA]));
+});
+
+test("with sloppy quorums, a document that the primaries have lost is deleted", async (t) => {
+  const { key, open, room } = await start(t, [], { strict: false });
   key.ids = [ANCHOR];
   await room.recordAnchor(ANCHOR, context, [ADA]);
   Object.assign(key, { ids: [], contextError: STALE });
-  assert.ok(!(await room.check({ ids: [ANCHOR, ADA], context })));
-  assert.ok(!(await open()).isDeletedCopy([ANCHOR, ADA]));
+  assert.ok(await room.check({ ids: [ANCHOR, ADA], context }));
+  assert.ok((await open()).isDeletedCopy([ADA]));
 });
 
 test("with sloppy quorums, a first save does not wait for its record", async (t) => {
