@@ -8,6 +8,7 @@
 
 use super::Node;
 use crate::base::id::Millis;
+use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::leaf::LeafRecord;
 use crate::model::storage_key;
@@ -110,16 +111,27 @@ impl Node {
                     if renews {
                         self.enter_membership(now, effects, |component, ctx| component.renew(ctx));
                     }
+                    effects.push(Effect::Excise { from: from.clone(), to: to.clone(), seen });
                     if storage_key::keyspace_of(&from).0 != 0 {
-                        self.tombstone_gc.walk_repaired(&from, &to);
+                        self.objects_rebuilt(now, &from, &to, effects);
                     }
-                    effects.push(Effect::Excise { from, to, seen });
                 }
             }
         }
         if self.scrub.is_waiting() {
             self.enter_scrub(now, effects, |scrub, ctx, _| scrub.resume(ctx));
         }
+    }
+
+    /// Notifies the components that follow the replica's writes, because a rebuild bypasses the replica.
+    fn objects_rebuilt(&mut self, now: Millis, from: &Bytes, to: &Bytes, effects: &mut Effects) {
+        self.tombstone_gc.walk_repaired(from, to);
+        let (first, last) = (storage_key::slot_at(from), storage_key::last_slot_before(to));
+        let slots =
+            Vec::from_iter((first.0..=last.0).map(|slot| (storage_key::keyspace_of(from), Slot(slot))));
+        self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+            component.reset_watches(ctx, cluster_view, &slots)
+        });
     }
 
     /// Submits a write that rebuilds part of a damaged range, optionally with its Merkle leaf.

@@ -4,6 +4,7 @@ use crate::base::key::{self, SortRange};
 use crate::base::maintenance::Order;
 use crate::model::catalog::{Change, Policy};
 use crate::model::request::*;
+use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::protocol::event::{Effect, Event};
 use crate::scenario::{Cluster, named, values};
@@ -98,6 +99,26 @@ fn a_cursor_continues_at_other_nodes_until_its_node_restarts() {
         assert!(again.reset);
         assert_eq!(shown(&again), ["a=1", "b=1"]);
     }
+}
+
+#[test]
+fn a_rebuilt_range_is_listed_again() {
+    let mut cluster = cluster(3, Policy::Lww);
+    let cursor = next(&mut cluster, &Bytes::new()).cursor;
+    cluster.isolate(0);
+    cluster.key = key::joined(b"p", b"missed").unwrap();
+    cluster.wrote(1, Level::One, "1", Basis::Blind);
+    cluster.blocked_links.clear();
+
+    let (keyspace, _) = cluster.disks[1].keys().find_map(storage_key::parse_object).unwrap();
+    let range = storage_key::objects(keyspace);
+    cluster.damage[0].push(range.clone());
+    cluster.queue.push_back((0, Event::Damaged { ranges: vec![range] }));
+    cluster.run_for(5_000);
+    assert_eq!(cluster.damage[0], []);
+    let again = next(&mut cluster, &cursor);
+    assert!(again.reset);
+    assert_eq!(shown(&again), ["missed=1"]);
 }
 
 #[test]
