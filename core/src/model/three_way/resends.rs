@@ -64,6 +64,17 @@ impl Resends {
         self.repeated_in(base, left, right).next().is_some()
     }
 
+    /// Returns whether a value has a copy of this write's edit.
+    pub(super) fn has_copy(&self, value: &Lineage, write: Dot) -> bool {
+        self.0.iter().any(|copies| copies.contains(&write) && has_any(value, copies))
+    }
+
+    /// Returns whether a value has some edit from none but these writes.
+    pub(super) fn has_only_copies_among(&self, value: &Lineage, writes: &[Dot]) -> bool {
+        let is_other = |copy: &Dot| value.dots.contains(*copy) && !writes.contains(copy);
+        self.0.iter().any(|copies| has_any(value, copies) && !copies.iter().any(is_other))
+    }
+
     /// Returns the copies of the edits that one of these versions has more than once.
     pub(super) fn joined(&self, versions: &[&Lineage]) -> Vec<Dot> {
         let mut joined = Vec::new();

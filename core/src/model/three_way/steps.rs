@@ -14,7 +14,7 @@ use super::work::Work;
 use super::{Place, Resends, winners_can_differ};
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
-use crate::model::version::{Ancestor, DotSet, Era, Lineage, Past, Siblings};
+use crate::model::version::{Ancestor, DotSet, Era, Lineage, Past, Siblings, StoredRequest};
 use std::collections::BTreeMap;
 
 /// How many versions are tried as the trunk. Another one helps if only its own steps are no longer kept.
@@ -147,6 +147,8 @@ struct Kept<'a> {
     by_lineage: BTreeMap<&'a Lineage, Vec<Place>>,
     /// For each version to join, its value and those that it descends from, earliest first.
     chains: Vec<Vec<Place>>,
+    /// The writes that the versions list.
+    requests: Vec<StoredRequest>,
     /// The attempts that a retry has replaced.
     abandoned: Vec<Dot>,
     /// The puts whose base is unknown.
@@ -167,7 +169,8 @@ impl<'a> Kept<'a> {
         }
         let count = state.values().count();
         let chains = (0..count).map(|version| chain(pasts, version, count)).collect();
-        let abandoned = state.requests().filter(|write| state.seen().contains(write.mark.dot()));
+        let requests = Vec::from_iter(state.requests());
+        let abandoned = requests.iter().filter(|write| state.seen().contains(write.mark.dot()));
         let abandoned = abandoned.map(|write| write.dot).collect();
         let without_base = pasts.iter().flat_map(Past::puts_without_base).collect();
         let work = Work::new(by_lineage.keys().map(|lineage| lineage.dots.spans().len()).max().unwrap_or(0));
@@ -176,6 +179,7 @@ impl<'a> Kept<'a> {
             pasts,
             by_lineage,
             chains,
+            requests,
             abandoned,
             without_base,
             deleted: deleted_merges(state),
@@ -196,7 +200,7 @@ impl<'a> Kept<'a> {
 
     /// Returns the values from which a replay can start: the trunk or, if it has `postponed` writes, its last values
     /// before them. There are several if it has joined them since, and the steps of only one may be kept.
-    fn starts(&self, trunk: usize, postponed: &[Dot]) -> Vec<Place> {
+    fn starts(&self, trunk: usize, Rules { postponed, resends, .. }: Rules) -> Vec<Place> {
         let is_early = |place| !postponed.iter().any(|dot| self.at(place).lineage.dots.contains(*dot));
         let mut earliest = (trunk, 0);
         if is_early(earliest) {
@@ -212,6 +216,8 @@ impl<'a> Kept<'a> {
                 starts.push(place);
             }
         }
+        // An abandoned attempt in the start would take the place of its retry.
+        starts.sort_by_key(|start| resends.has_only_copies_among(&self.at(*start).lineage, &self.abandoned));
         if starts.is_empty() { vec![earliest] } else { starts }
     }
 
@@ -349,7 +355,7 @@ struct Ready {
     step: Step,
     /// Whether it consists of a single edit.
     is_one_edit: bool,
-    /// Whether the result has that edit from another write.
+    /// Whether the result has all its edits from other writes.
     is_duplicate: bool,
     is_postponed: bool,
 }
@@ -367,7 +373,7 @@ struct Replay<'a> {
 impl<'a> Replay<'a> {
     /// Returns the steps that add all other versions to this trunk, if they are kept.
     fn onto(kept: &'a Kept<'a>, rules: Rules<'a>, trunk: usize) -> Option<Plan> {
-        kept.starts(trunk, rules.postponed).into_iter().find_map(|start| {
+        kept.starts(trunk, rules).into_iter().find_map(|start| {
             let mut lineage = kept.at(start).lineage.clone();
             lineage.dots.join(&kept.deleted);
             Replay { kept, rules, start, steps: Vec::new(), lineage }.into_plan()
@@ -461,7 +467,7 @@ impl<'a> Replay<'a> {
         let added = ancestor.lineage.dots.minus(&common.dots);
         let is_one_edit = is_own_edit(ancestor, &added);
         let is_duplicate = self.rules.resends.would_repeat(&common, &self.lineage, &ancestor.lineage);
-        if is_duplicate && !is_one_edit {
+        if is_duplicate && !is_one_edit && !self.has_copies_of(&added) {
             return None;
         }
         let lacks_base = !is_duplicate && self.kept.without_base.iter().any(|dot| added.contains(*dot));
@@ -500,6 +506,18 @@ impl<'a> Replay<'a> {
         let is_postponed = !is_duplicate
             && self.rules.postponed.iter().chain(self.rules.joined).any(|dot| added.contains(*dot));
         Some(Ready { step, is_one_edit, is_duplicate, is_postponed })
+    }
+
+    /// Returns whether the result has another copy of each of these writes, as when a node that was cut off has stored
+    /// several attempts in a row.
+    fn has_copies_of(&self, writes: &DotSet) -> bool {
+        let mut rest = writes.clone();
+        for write in &self.kept.requests {
+            if rest.contains(write.dot) && self.rules.resends.has_copy(&self.lineage, write.dot) {
+                rest = rest.minus(&write.span());
+            }
+        }
+        rest.is_empty()
     }
 
     /// Returns whether a kept value shows that one of a step's writes is concurrent with the value at which it starts.

@@ -432,6 +432,30 @@ fn joined_retries_keep_their_order() {
 }
 
 #[test]
+fn joined_attempts_are_left_out_together() {
+    check(merge_at_write(), "id=1 n=6 status=shipped tea=1 x=1 y=1 z=1", &[], |scene, [a, b, c]| {
+        scene.split_at("id=1");
+        // A failover is long over, so the value between the two attempts is not pinned.
+        scene.cluster.run_for(15_000);
+        let [tea, ship, third] = ["tea=1", "status=shipped", "x=1"].map(|change| scene.patch(change));
+        scene.send(c, &tea);
+        scene.send(c, &ship);
+        scene.retry(a, &tea);
+        scene.update(a, "status=paid");
+        scene.retry(a, &ship);
+        scene.count(a, "n", 6);
+        scene.deliver(a, b);
+
+        // A third retry makes the last join start from a value before the join with those attempts.
+        scene.send(a, &third);
+        scene.retry(b, &third);
+        scene.deliver(c, a);
+        scene.update(a, "y=1");
+        scene.update(b, "z=1");
+    });
+}
+
+#[test]
 fn attempt_outlasts_large_rewrites() {
     check(merge_at_write(), "card=1 id=1", &[Mutant::AttemptsUnpinned], |scene, [a, b, _]| {
         retry_after_payment(scene, a, b);
