@@ -295,15 +295,17 @@ impl Past {
     }
 }
 
-/// Returns the index of the delete that all these values descend from, if there is one.
+/// Returns the index of the earliest delete that all these values descend from, if there is one. Other deletes need not
+/// descend from it, because they add no content.
 pub(crate) fn delete_before_all<'a>(ancestors: impl Iterator<Item = &'a Ancestor> + Clone) -> Option<usize> {
-    ancestors.clone().position(|delete| {
-        !delete.has_value
-            && delete.lineage != Lineage::default()
-            && ancestors
-                .clone()
-                .all(|value| value.lineage.era == delete.lineage.era && delete.lineage.within(&value.lineage))
-    })
+    let values = ancestors.clone().filter(|value| value.has_value);
+    let deletes = ancestors.enumerate().filter(|(_, delete)| {
+        let follows = |value: &Ancestor| {
+            value.lineage.era == delete.lineage.era && delete.lineage.within(&value.lineage)
+        };
+        !delete.has_value && delete.lineage != Lineage::default() && values.clone().all(follows)
+    });
+    deletes.min_by_key(|(_, delete)| delete.lineage.depth()).map(|(index, _)| index)
 }
 
 fn edit_flags(edit: Option<StoredEdit>) -> u8 {
@@ -411,6 +413,29 @@ mod tests {
         }
         let read = Past::of(dot, &version(past.encode()));
         assert_eq!((read.ancestors.len(), read.dropped_join()), (PAST_ENTRIES_MAX + 1, joined));
+    }
+
+    #[test]
+    fn other_deletes_hide_no_creation() {
+        let kept = |counter, has_value| {
+            let last = Dot { actor: ActorId(1), counter };
+            let dots = if counter == 0 { DotSet::new() } else { DotSet::single(last, 0) };
+            Ancestor {
+                lineage: Lineage { era: None, dots },
+                dot: None,
+                stamp: Stamp::default(),
+                content_type: None,
+                has_value,
+                edit: None,
+                pin: None,
+            }
+        };
+        let merge = Dot { actor: ActorId(1), counter: 4 };
+        let of_editor = Ancestor { lineage: Lineage::after_merge(merge, 0), ..kept(0, false) };
+        let mut past = vec![kept(5, true), kept(3, false), kept(2, false), kept(0, false), of_editor];
+        assert_eq!(delete_before_all(past.iter()), Some(2));
+        past.push(kept(1, true));
+        assert_eq!(delete_before_all(past.iter()), None);
     }
 
     #[test]
