@@ -130,7 +130,7 @@ export class Replica {
     }
     if (status.heads.length === 0 && status.unresolved !== undefined) throw new Unresolved(status.unresolved);
     this.#see(idsOf(status), status.context);
-    if (status.heads.length === 0 || !this.#identity.isRecorded) {
+    if (status.heads.length === 0 || !this.#identity.isRecorded(idsOf(status))) {
       this.#failIfDeleted(await this.#identity.check(this.#seen));
     }
     if (!status.heads.every((hash) => this.has(hash))) {
@@ -182,7 +182,7 @@ export class Replica {
   }
 
   async close(): Promise<void> {
-    await this.#identity.close();
+    await this.#identity.close(this.#seen);
     this.#backend.free();
   }
 

@@ -90,6 +90,7 @@ export class Identity {
   #record = NO_RECORD;
   #generation: number | undefined;
   #hasTemplate = false;
+  #isRecording = false;
   /** The deleted marks that the room has refused from its start. Only its server can have brought them in. */
   #refused: number[] = [];
 
@@ -104,9 +105,9 @@ export class Identity {
     return this.#generation ?? this.#record.generation;
   }
 
-  /** Whether the relay has marks of a live document. */
-  get isRecorded(): boolean {
-    return this.#record.live.length > 0;
+  /** Returns whether the relay has all these ids among the marks of a live document. */
+  isRecorded(ids: number[]): boolean {
+    return holds(this.#record.live.flat(), ids);
   }
 
   /** Returns whether a document with these ids holds the recorded anchor, so that it needs no other. */
@@ -151,10 +152,19 @@ export class Identity {
     return this.#update({ ids: [anchor], context }, { anchor, authors: authors.map((id) => [id]) });
   }
 
-  /** Renews the record. Call this after the room's last write. It never fails. */
-  async close(): Promise<void> {
+  /** Records a document that was created after the room had opened, in the background. It never fails. */
+  recordIfNew(seen: Seen | undefined): void {
+    if (this.#record.live.length > 0 || this.#isRecording) return;
+    this.#isRecording = true;
+    void this.check(seen)
+      .catch(this.#report)
+      .finally(() => (this.#isRecording = false));
+  }
+
+  /** Renews the record, or records a delete since the read `seen`. Call this after the last write. It never fails. */
+  async close(seen?: Seen): Promise<void> {
     if (this.#generation !== undefined) {
-      const renewing = this.check().then(() => {}, this.#report);
+      const renewing = this.check(seen).then(() => {}, this.#report);
       await wait(CLOSE_MS, this.#stop.signal, renewing);
     }
     this.#stop.abort();

@@ -207,11 +207,15 @@ export class Room {
       // The remote has reported the others.
       if (error instanceof Uncertain) this.#gateway.report(error, this.#name);
     }
-    await Promise.all([this.#relay?.close(), this.#identity.close()]);
+    await Promise.all([this.#relay?.close(), this.#identity.close(this.#remote.seen)]);
   }
 
   readonly #onUpdate = (update: Uint8Array, origin: unknown): void => {
-    if (origin === this.#remote) return;
+    if (origin === this.#remote) {
+      // The remote notes what it has read only after it has applied that.
+      queueMicrotask(() => this.#identity.recordIfNew(this.#remote.seen));
+      return;
+    }
     if (origin instanceof Relayed) {
       clearTimeout(this.#adoption);
       this.#adoption = setTimeout(() => void this.#hurry(), ADOPT_MS);

@@ -329,6 +329,8 @@ test("an anchor is not recorded as history, which an earlier release would take 
   const handle = (await (await serve(t, node)).connect()).repo.create<Fields>({ tea: 1 });
   await until(() => acknowledged(handle).includes("tea"));
   assert.deepEqual(live, [[1]]);
+  // Such a release recognizes a deleted document only by its history, which is recorded once the key has it.
+  await until(() => String(node.identity).includes('"live":[[1],[0]]'));
 });
 
 test("an expired socket gets nothing, and closes after its pong", async (t) => {

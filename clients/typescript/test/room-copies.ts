@@ -97,6 +97,24 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     assert.equal(node.state, undefined);
   });
 
+  for (const doesStop of [true, false]) {
+    test(`what a reader has received stays deleted if its gateway ${doesStop ? "stops" : "hangs"}`, async (t) => {
+      const [node, doc] = [new RoomNode(), new Y.Doc()];
+      const first = await start(t, node, []);
+      assert.ok(!(await isRefused(first.open(doc))));
+      let records = 0;
+      node.afterRecord = () => records++;
+      node.delaysRecords = doesStop;
+      node.store(Buffer.from(updateWith("old")));
+      await until(() => doc.getText().toJSON() === "old" && records > 0);
+
+      Object.assign(node, { isWatchBehind: true, delaysRecords: false });
+      node.store(undefined);
+      if (doesStop) await first.stop();
+      assert.ok(await isRefused((await start(t, node, [])).open(docWith(Y.encodeStateAsUpdate(doc)))));
+    });
+  }
+
   test("edits that were recorded but never saved are admitted", async (t) => {
     const [node, update] = [new RoomNode(), updateWith("unsaved")];
     node.afterRecord = () => node.cutOff.add(0);
