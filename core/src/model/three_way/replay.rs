@@ -99,7 +99,8 @@ fn inherit_deletes(pasts: &mut [Past]) {
         let Some(index) = delete_before_all(source.iter()) else { continue };
         let (value, delete) = (source[0].lineage.clone(), source[index].clone());
         for later in pasts.iter_mut().filter(|later| later.deleted().is_none()) {
-            let mut lineages = later.ancestors().iter().map(|kept| &kept.lineage);
+            let mut lineages =
+                later.ancestors().iter().filter(|kept| kept.has_value).map(|kept| &kept.lineage);
             if lineages.clone().any(|lineage| *lineage == value)
                 && lineages.all(|it| delete.lineage.within(it))
             {
