@@ -137,6 +137,8 @@ fn is_hidden_by_delete(history: &History, ack: &Acknowledgement) -> bool {
     let write = &history.ops[ack.op];
     let Some(states) = history.reset_states.get(&write.key) else { return false };
     let Some(first) = states.iter().find(|state| state.seen().contains(ack.dot)) else { return false };
+    let has_concurrent_delete = deletes(history, write.key)
+        .any(|it| it.begun_us <= ack.at_us && it.awaited_until_us >= write.begun_us);
     if first.removed.contains(ack.dot) {
         // The write may have been stored in one batch with a delete, or with a peer's higher epoch, which drops its mark.
         let has_met_reset = first.epoch > 0 && first.attempts().iter().all(|attempt| attempt.dot != ack.dot);
@@ -147,19 +149,15 @@ fn is_hidden_by_delete(history: &History, ack: &Acknowledgement) -> bool {
                 let last_live = state.seen().minus(&state.removed).last(ack.dot.actor);
                 state.epoch == first.epoch && (1..ack.dot.counter).contains(&last_live)
             });
-        return (has_met_reset && !knew_epoch)
-            || deletes(history, write.key)
-                .any(|it| it.begun_us <= ack.at_us && it.awaited_until_us >= write.begun_us);
+        return (has_met_reset && !knew_epoch) || has_concurrent_delete;
     }
-    // A delete that was not over when the write began can reset another attempt of it, and so removes all of them.
+    // A concurrent delete can reset another attempt of the write, and so removes all of them.
     let request = first.attempts().iter().find(|attempt| attempt.dot == ack.dot).map(|it| it.request);
     let has_reset_other_attempt = |state: &Fragments| {
         let mut attempts = state.attempts().iter().filter(|attempt| Some(attempt.request) == request);
         !state.covers(ack.dot) && attempts.any(|other| state.removed.contains(other.dot))
     };
-    if states.iter().any(has_reset_other_attempt)
-        && deletes(history, write.key).any(|it| it.awaited_until_us >= write.begun_us)
-    {
+    if has_concurrent_delete && states.iter().any(has_reset_other_attempt) {
         return true;
     }
     let was_received = |delete: &Op| {
