@@ -86,7 +86,14 @@ fn find_beside_deletes(state: &Siblings, pasts: &mut [Past], mutant: Option<Muta
     for (dot, version) in state.iter().filter(|(_, version)| version.content.value().is_none()) {
         deleted.join(&Lineage::of_version(*dot, version).dots);
     }
-    steps::find(state, pasts, &deleted, mutant)
+    let plans = steps::find(state, pasts, &deleted, mutant);
+    // Only the edit ids show what a value contains, and a version lacks those of unreceived writes.
+    if !plans.is_empty() || state.values().any(|(_, version)| version.unreceived().is_some()) {
+        return plans;
+    }
+    // A document that was created beside a delete, and has since been joined with it, is a concurrent creation too.
+    pasts.iter_mut().take(state.values().count()).for_each(Past::forget_deleted_writes);
+    steps::find(state, pasts, &DotSet::new(), mutant)
 }
 
 /// Gives each version the delete after which its document was created. If its editor has changed nodes, only an earlier,

@@ -221,6 +221,15 @@ impl Past {
         }
     }
 
+    /// Takes the writes of each kept delete out of the lineages, if the value owes nothing to them.
+    pub(crate) fn forget_deleted_writes(&mut self) {
+        let deletes = self.ancestors.iter().filter(|kept| !kept.has_value).map(|kept| &kept.lineage.dots);
+        let deleted = DotSet::union(deletes.filter(|writes| !self.may_contain(writes)));
+        for lineage in self.lineages_mut() {
+            lineage.dots = lineage.dots.minus(&deleted);
+        }
+    }
+
     /// Returns the total size of the values that [`Past::value`] has restored.
     pub(crate) fn restored_bytes(&self) -> usize {
         self.restored_bytes

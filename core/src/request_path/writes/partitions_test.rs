@@ -498,6 +498,25 @@ fn both_sides_build_on_one_creation() {
 }
 
 #[test]
+fn creation_beside_a_delete_is_joined() {
+    check(merge_at_write(), "ben=2 id=1 m=20 n=6", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        // A failover is long over, so node `a` does not keep the value that is deleted.
+        scene.cluster.run_for(15_000);
+        scene.count(a, "n", 6);
+        let basis = Basis::Context(scene.read(a).context);
+        scene.deliver(a, b);
+        scene.count(a, "m", 20);
+
+        let creation = scene.put("ben=1", Basis::Blind, None, None);
+        let delete = Operation::Delete { basis, request_id: scene.request_id() };
+        scene.send(b, &creation);
+        scene.send(b, &delete);
+        scene.update(b, "ben=2");
+    });
+}
+
+#[test]
 fn attempt_stays_out_of_a_successor() {
     check(merge_at_write(), "id=2 note=1", &[Mutant::ReplaysResends], |scene, nodes @ [a, b, _]| {
         retry_elsewhere(scene, nodes, &["tea=1"]);
