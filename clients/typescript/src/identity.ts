@@ -5,45 +5,35 @@
 //
 // The record precedes the first save. A gateway first stores an *anchor*, which is an id without content, and records
 // it with the authors of the unsaved edits. They count as deleted once the key has lost the anchor, and not before.
+// If the relay fails, the save goes ahead, and the record follows in the background.
 
 import { isDeepStrictEqual } from "node:util";
 import { wait } from "./abort.js";
-import type { Entry } from "./entry.js";
-import { Changed, Closed, InvalidContext, Stale, Unavailable, Unresolved } from "./errors.js";
+import { Closed, InvalidContext, Stale, Unavailable, Unresolved } from "./errors.js";
 import type { Gateway } from "./gateway.js";
-import { parseJson } from "./json.js";
-import type { PutOptions, QueryOptions } from "./options.js";
-import { partitionOf } from "./relay.js";
+import {
+  addAnchor,
+  addDeleted,
+  distinct,
+  holds,
+  holdsAny,
+  type IdentityRecord,
+  lacksAll,
+  LIVE_MARKS_MAX,
+  type Mark,
+  merge,
+  NO_RECORD,
+} from "./identity-record.js";
+import { IdentityStore, type StoredRecord } from "./identity-store.js";
+import type { QueryOptions } from "./options.js";
 import { isTemporary } from "./retry.js";
 
-/** How long a record lasts after its document was last opened or closed, or was found deleted. */
-const RECORD_MS = 365 * 24 * 3_600_000;
-const LIVE_MARKS_MAX = 4;
-const DELETED_MARKS_MAX = 32;
 const MARK_IDS_MAX = 16;
-const AUTHORS_MAX = 16;
-const ATTEMPTS_MAX = 8;
 const CLOSE_MS = 10_000;
-
-/** A document holds a mark if it holds all of its ids. */
-type Mark = number[];
-
-interface IdentityRecord {
-  /** How many documents of this name were found deleted. */
-  generation: number;
-  live: Mark[];
-  /** The context of a read that held the live marks, in base64. */
-  context: string;
-  deleted: Mark[];
-  /** The latest anchor. */
-  anchor?: number;
-  /** Marks of the copies that are older than the anchor. They prove nothing, because the key may never get them. */
-  authors: Mark[];
-  /** Set by release 0.1.4, which stored no anchor, if the first content had no known author. */
-  hasTemplate?: boolean;
-}
-
-const NO_RECORD: IdentityRecord = { generation: 0, live: [], context: "", deleted: [], authors: [] };
+const RETRY_MS = 1000;
+const RETRY_MAX_MS = 30_000;
+/** About an hour. A room tries once more when it closes. */
+const RETRIES_MAX = 120;
 
 /** The ids that a read found in the key. */
 export interface Seen {
@@ -72,6 +62,15 @@ interface FirstSave {
   authors: Mark[];
 }
 
+/** The union of the stored records, after each was compared with the key. */
+interface Comparison {
+  record: IdentityRecord;
+  /** The latest read, which holds the record's live marks. */
+  state: KeyState;
+  /** The stored records that it can replace. */
+  merged: StoredRecord[];
+}
+
 /** What depends on the document's library. */
 export interface IdentitySource {
   read(options: QueryOptions): Promise<KeyState>;
@@ -87,10 +86,13 @@ export class Identity {
   readonly #name: string;
   readonly #source: IdentitySource;
   readonly #stop = new AbortController();
+  readonly #store: IdentityStore;
   #record = NO_RECORD;
   #generation: number | undefined;
   #hasTemplate = false;
-  #isRecording = false;
+  #isRetrying = false;
+  /** The latest attempt to record that has failed. */
+  #failed: { seen: Seen | undefined } | undefined;
   /** The deleted marks that the room has refused from its start. Only its server can have brought them in. */
   #refused: number[] = [];
 
@@ -98,6 +100,7 @@ export class Identity {
     this.#gateway = gateway;
     this.#name = name;
     this.#source = source;
+    this.#store = new IdentityStore(gateway, name, this.#stop.signal);
   }
 
   /** How many documents of this name were deleted before the room's own. */
@@ -105,7 +108,7 @@ export class Identity {
     return this.#generation ?? this.#record.generation;
   }
 
-  /** Returns whether the relay has all these ids among the marks of a live document. */
+  /** Returns whether the record has all these ids among the marks of a live document. */
   isRecorded(ids: number[]): boolean {
     return holds(this.#record.live.flat(), ids);
   }
@@ -152,21 +155,18 @@ export class Identity {
     return this.#update({ ids: [anchor], context }, { anchor, authors: authors.map((id) => [id]) });
   }
 
-  /** Records a document that was created after the room had opened, in the background. It never fails. */
-  recordIfNew(seen: Seen | undefined): void {
-    if (this.#record.live.length > 0 || this.#isRecording) return;
-    this.#isRecording = true;
-    void this.check(seen)
-      .catch(this.#report)
-      .finally(() => (this.#isRecording = false));
+  /** Records content that the key has got after the room had opened, unless a mark covers its copies. It never fails. */
+  async recordIfNew(seen: Seen): Promise<void> {
+    const { live } = this.#record;
+    if (live.flat().some((id) => this.#source.isAuthor(id))) return;
+    if (this.#marksOf(seen.ids, live).length === live.length) return;
+    if (this.#isRetrying) this.#retryLater(seen);
+    else await this.#renew(seen);
   }
 
   /** Renews the record, or records a delete since the read `seen`. Call this after the last write. It never fails. */
   async close(seen?: Seen): Promise<void> {
-    if (this.#generation !== undefined) {
-      const renewing = this.check(seen).then(() => {}, this.#report);
-      await wait(CLOSE_MS, this.#stop.signal, renewing);
-    }
+    if (this.#generation !== undefined) await wait(CLOSE_MS, this.#stop.signal, this.#renew(seen));
     this.#stop.abort();
   }
 
@@ -175,84 +175,81 @@ export class Identity {
     return deleted.some((mark) => holds([...ids, ...allowed], mark) && !holds(allowed, mark));
   }
 
-  async #update(seen: Seen | undefined, first?: FirstSave): Promise<boolean> {
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      try {
-        return await this.#tryUpdate(seen, first);
-      } catch (error) {
-        if (!(error instanceof Changed)) throw error;
-      }
+  async #renew(seen: Seen | undefined): Promise<void> {
+    try {
+      await this.#store.flush();
+      await this.#update(seen);
+    } catch (error) {
+      this.#onFailure(error, seen);
     }
-    throw new Unavailable("other gateways keep changing the document's record in the relay", false);
   }
 
-  async #tryUpdate(seen: Seen | undefined, first: FirstSave | undefined): Promise<boolean> {
-    const { documents, relay } = this.#gateway;
-    const options = { strict: documents.options({}).strict, signal: this.#stop.signal };
-    // The record is read before the key, so that it names nothing that was stored after the key was read.
-    const entry = await relay.get(`identity/${partitionOf(documents, this.#name)}`, options);
-    const before = { ...NO_RECORD, ...(entry.value && (parseJson(entry.value) as IdentityRecord)) };
+  async #update(seen: Seen | undefined, first?: FirstSave): Promise<boolean> {
+    const { strict } = this.#gateway.documents.options({});
+    // The records are read before the key, so that they name nothing that was stored after the key was read.
+    const listing = await this.#store.read(this.#generation !== undefined);
+    const before = merge(listing.records.map(({ record }) => record));
     if (this.#generation === undefined) this.#record = before;
     this.#hasTemplate ||= before.hasTemplate === true;
-    const record = { ...before };
 
     // The room's own read also covers a document whose record is lost or not written yet.
     const isInDoubt = seen?.context?.length && !this.#isDeletedIn(before, seen.ids);
-    const own = isInDoubt ? await this.#readSince(seen, this.#marksOf(seen.ids, []), options.strict) : undefined;
+    const own = isInDoubt ? await this.#readSince(seen, this.#marksOf(seen.ids, []), strict) : undefined;
     // A backup of the same document also lacks the anchor. The room decides by all that it has read.
     if (first && own?.isGone && own.ids.length > 0) throw new Unavailable("the document has lost its anchor", false);
-    const state = await this.#compare(record, own ?? (await this.#read()));
+    const { record, state, merged } = await this.#compareAll(listing.records, own ?? (await this.#read()));
     if (seen && own?.isGone) {
-      addDeleted(record, this.#marksOf(seen.ids, []), own);
+      addDeleted(record, this.#marksOf(seen.ids, []), own.ids);
       record.generation = Math.max(record.generation, this.generation + 1);
     }
     const isDeleted = seen !== undefined && (own?.isGone === true || this.#isDeletedIn(record, seen.ids));
 
     if (first && isDeleted) {
-      addDeleted(record, first.authors, state);
-    } else if (first && holds(state.ids, [first.anchor, ...record.live.flat()])) {
-      record.anchor = first.anchor;
-      // The oldest marks stay, because a backup may hold no others.
-      record.live = distinct([...record.live.slice(0, LIVE_MARKS_MAX - 1), [first.anchor]]);
-      record.authors = distinct([...record.authors, ...first.authors]).slice(-AUTHORS_MAX);
+      addDeleted(record, first.authors, state.ids);
+    } else if (first && state.ids.includes(first.anchor)) {
+      addAnchor(record, first.anchor, first.authors);
     } else if (first && state.unresolved === undefined) {
       throw new Unavailable("the replicas that answered lack the document's anchor", false);
     }
 
-    // Sloppy quorums are chosen to keep saving while primaries are down, and the record's write needs its primaries.
-    const isRequired = first !== undefined && options.strict === true;
-    // A later read of all primaries can prove a delete only if one of them has had the marks.
-    const isWritten = state.isSloppy !== true && (await this.#write(entry, record, before, options, isRequired));
-    this.#record = isWritten ? record : { ...record, live: before.live };
+    const isSame = isDeepStrictEqual({ ...record, context: before.context }, before);
+    const isRenewal = listing.isComplete && (record.live.length > 0 || merged.length > 1);
+    if (record.live.length > 0) record.context = Buffer.from(state.context).toString("base64");
+    if (state.isSloppy) {
+      // A later read of all primaries can prove a delete only if one of them has had the marks.
+      record.live = before.live;
+      if (!isSame) this.#retryLater();
+    } else if (!isSame || isRenewal) {
+      // A failure stops neither a read nor a save.
+      await this.#store.write(record, listing, merged).catch((error: unknown) => this.#onFailure(error));
+    }
+    this.#record = record;
     this.#generation ??= record.generation;
     return isDeleted;
   }
 
-  /**
-   * Unless the write is required, it fails only with `Changed`: a cluster that takes no writes can still be read. An
-   * error that retrying will not cure is only reported, so that it does not stop saves.
-   */
-  async #write(
-    entry: Entry,
-    record: IdentityRecord,
-    before: IdentityRecord,
-    options: PutOptions,
-    isRequired: boolean,
-  ): Promise<boolean> {
-    const isSame = isDeepStrictEqual(record, before);
-    if (isSame && record.live.length === 0) return true;
-    try {
-      await entry.putIfUnchanged(JSON.stringify(record), { ...options, ttlMs: RECORD_MS });
-      return true;
-    } catch (error) {
-      if (error instanceof Changed ? isRequired || !isSame : isRequired && isTemporary(error)) throw error;
-      if (!(error instanceof Changed)) this.#report(error);
-      return false;
+  /** Each record is compared by itself, because its context proves nothing of the marks of another. */
+  async #compareAll(stored: StoredRecord[], state: KeyState): Promise<Comparison> {
+    const records = stored.map(({ record }) => ({ ...record }));
+    const liveIds = records.flatMap(({ live }) => live.flat());
+    for (const record of records) state = await this.#compare(record, state, liveIds);
+
+    const merged: StoredRecord[] = [];
+    for (const [index, record] of records.entries()) {
+      // The latest read may lag or be unresolved. A record whose marks it lacks stays in the relay.
+      if (holds(state.ids, record.live.flat())) merged.push(stored[index]);
+      else records[index] = { ...record, live: [], authors: [] };
     }
+    const record = merge(records);
+    if (merged.length === stored.length) record.live = this.#marksOf(state.ids, record.live);
+    return { record, state, merged };
   }
 
-  /** Sorts the record's marks into live and deleted ones. Returns the state that decided, which may be a later one. */
-  async #compare(record: IdentityRecord, read: KeyState): Promise<KeyState> {
+  /**
+   * Sorts the record's marks into live and deleted ones. `liveIds` are those of all records. Returns the state that
+   * decided, which may be a later one.
+   */
+  async #compare(record: IdentityRecord, read: KeyState, liveIds: number[]): Promise<KeyState> {
     const seen = { ids: record.live.flat(), context: Buffer.from(record.context, "base64") };
     const isInDoubt = !holds(read.ids, seen.ids) || holdsAny(read.ids, record.deleted.flat());
     const since = isInDoubt ? await this.#readSince(seen, record.live, true) : undefined;
@@ -261,15 +258,15 @@ export class Identity {
 
     // A backup may lack the later marks of a document that it brings back.
     if (since?.isReplaced && holdsAny(state.ids, record.deleted.flat())) record.deleted = [];
-    if (since?.isGone) {
-      addDeleted(record, [...record.authors, ...record.live], state);
+    const isRestored = since?.isReplaced === true && holdsAny(state.ids, liveIds);
+    if (since?.isGone && !isRestored) {
+      addDeleted(record, [...record.authors, ...record.live], state.ids);
       record.authors = [];
       record.generation++;
     }
     const isHeld = (mark: Mark): boolean => holds(state.ids, mark);
-    record.live = this.#marksOf(state.ids, [...record.live, ...record.deleted].filter(isHeld));
+    record.live = [...record.live, ...record.deleted].filter(isHeld);
     record.deleted = record.deleted.filter((mark) => !isHeld(mark));
-    if (record.live.length > 0) record.context = Buffer.from(state.context).toString("base64");
     return state;
   }
 
@@ -317,33 +314,27 @@ export class Identity {
     return this.#source.read({ ...options, signal: this.#stop.signal });
   }
 
-  readonly #report = (error: unknown): void => {
-    if (this.#stop.signal.aborted || error instanceof Closed || isTemporary(error)) return;
-    this.#gateway.report(error, this.#name);
-  };
-}
+  #onFailure(error: unknown, seen?: Seen): void {
+    if (this.#stop.signal.aborted || error instanceof Closed) return;
+    if (isTemporary(error)) this.#retryLater(seen);
+    else this.#gateway.report(error, this.#name);
+  }
 
-/** Records those of the marks as deleted that the key lacks. */
-function addDeleted(record: IdentityRecord, marks: Mark[], { ids }: KeyState): void {
-  const lost = marks.filter((mark) => !holds(ids, mark));
-  record.deleted = distinct([...record.deleted, ...lost]).slice(-DELETED_MARKS_MAX);
-}
+  #retryLater(seen?: Seen): void {
+    this.#failed = { seen: seen ?? this.#failed?.seen };
+    if (!this.#isRetrying) void this.#retry();
+  }
 
-/** Returns whether there are marks, and a document with these ids holds none of them. */
-function lacksAll(ids: number[], marks: Mark[]): boolean {
-  return marks.length > 0 && !marks.some((mark) => holds(ids, mark));
-}
-
-function holdsAny(ids: number[], wanted: number[]): boolean {
-  const held = new Set(ids);
-  return wanted.some((id) => held.has(id));
-}
-
-function holds(ids: number[], mark: Mark): boolean {
-  const held = new Set(ids);
-  return mark.every((id) => held.has(id));
-}
-
-function distinct(marks: Mark[]): Mark[] {
-  return [...new Map(marks.map((mark) => [mark.join(), mark])).values()];
+  async #retry(): Promise<void> {
+    const { signal } = this.#stop;
+    this.#isRetrying = true;
+    for (let attempt = 0; this.#failed && attempt < RETRIES_MAX; attempt++) {
+      await wait(Math.min(RETRY_MS * 2 ** attempt, RETRY_MAX_MS) * (0.5 + Math.random()), signal);
+      if (signal.aborted) break;
+      const { seen } = this.#failed;
+      this.#failed = undefined;
+      await this.#renew(seen);
+    }
+    this.#isRetrying = false;
+  }
 }

@@ -7,7 +7,7 @@ import * as Y from "yjs";
 import { type Disconnect, REFUSED, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
 import { Closed, Overloaded, Uncertain } from "./errors.js";
 import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS, type YjsGatewayOptions } from "./gateway.js";
-import { Identity } from "./identity.js";
+import { Identity, type Seen } from "./identity.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
 import { anchorUpdate, clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
 import { isRefusal } from "./yjs-validate.js";
@@ -62,6 +62,7 @@ export class Room {
   readonly #anchor = randomInt(2 ** 32);
   /** Whether the document had a recorded anchor when it was loaded, which all of the room's clients then receive. */
   #wasAnchored = false;
+  #isIdentityOpen = false;
   #relay: RoomRelay | undefined;
   #adoption: NodeJS.Timeout | undefined;
   #isHurrying = false;
@@ -96,6 +97,7 @@ export class Room {
       isRelayed: (origin) => origin instanceof Relayed,
       isRemoved: (ids, context) => this.#identity.check({ ids, context }),
       onRemoved: () => void this.close(REMOVED),
+      beforeApply: (ids, context) => this.#recordIfNew({ ids, context }),
       beforeFirstSave: (store) => this.#recordAnchor(store),
       onError: (error) => {
         gateway.report(error, name);
@@ -115,6 +117,8 @@ export class Room {
       await Promise.all([this.#remote.loaded({ timeoutMs: LOAD_MS }), this.#gateway.checkRelay()]);
       // The clients of a document that was deleted meanwhile reconnect, because only some of them may have a copy.
       if (await this.#identity.open(this.#remote.seen)) void this.close(UNAVAILABLE);
+      this.#isIdentityOpen = true;
+      await this.#recordIfNew(this.#remote.seen);
       if (this.#end) throw new Closed("the document was closed while it loaded");
     } catch (error) {
       if (!this.#end) this.#gateway.report(error, this.#name);
@@ -150,6 +154,13 @@ export class Room {
 
   #clients(): number[] {
     return [...this.#awareness.doc.store.clients.keys()];
+  }
+
+  /** Records what others have stored, before any client gets a copy of it. */
+  async #recordIfNew(seen: Seen | undefined): Promise<void> {
+    if (!seen || !this.#isIdentityOpen || this.#end) return;
+    // The first save records the room's own anchor.
+    await this.#identity.recordIfNew({ ...seen, ids: seen.ids.filter((id) => id !== this.#anchor) });
   }
 
   /** Lets every gateway recognize the copies of the edits that are about to be saved. Returns whether they are deleted. */
@@ -211,11 +222,7 @@ export class Room {
   }
 
   readonly #onUpdate = (update: Uint8Array, origin: unknown): void => {
-    if (origin === this.#remote) {
-      // The remote notes what it has read only after it has applied that.
-      queueMicrotask(() => this.#identity.recordIfNew(this.#remote.seen));
-      return;
-    }
+    if (origin === this.#remote) return;
     if (origin instanceof Relayed) {
       clearTimeout(this.#adoption);
       this.#adoption = setTimeout(() => void this.#hurry(), ADOPT_MS);

@@ -56,6 +56,8 @@ export interface YjsRemoteOptions {
   isRemoved?: (clients: number[], context: Uint8Array | undefined) => Promise<boolean>;
   /** @internal */
   onRemoved?: () => void;
+  /** @internal Runs before the document gets a state of the key, which has these clients. */
+  beforeApply?: (clients: number[], context: Uint8Array | undefined) => Promise<void>;
   /**
    * @internal Runs before the first write of edits, and again until it succeeds. `store` writes an update ahead of
    * them, and returns the reply's context, or nothing after a refusal. The result is like that of `isRemoved`.
@@ -280,6 +282,7 @@ export class YjsRemote {
           const polled = await watch.poll();
           if (polled.type === "state" && polled.unresolved === undefined) {
             await this.#closeIfRemoved((client) => polled.stored.structs.has(client, 0));
+            if (!this.#end) await this.#options.beforeApply?.(polled.stored.structs.startedClients(), polled.context);
           }
           if (this.#end) return;
           if (polled.type === "interrupted") {

@@ -7,7 +7,8 @@ import type { GatewayOptions } from "../src/gateway.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, found, scripted, written } from "./node.js";
-import { CHANGED, holding } from "./room-node.js";
+import { isRecordKey, Records } from "./records.js";
+import { CHANGED } from "./room-node.js";
 
 const NO_QUORUM = failure({ notEnoughReplicas: {} });
 const QUARANTINED = wire.Resolution.create({ kind: wire.Resolution_Kind.KIND_UNRESOLVED, reason: "quarantined" });
@@ -19,12 +20,7 @@ export class AutomergeNode {
   readonly relay = new Map<string, Buffer>();
   /** A write that misses its quorum can still be read. One that is lost cannot. */
   writes: "succeed" | "miss-quorum" | "lost" = "succeed";
-  /** The entry of the relay that identifies the document. */
-  identity: Buffer | undefined;
-  /** Whether writes of that entry have no effect, as if they were still on their way. */
-  delaysRecords = false;
-  /** Runs after each write of that entry. */
-  afterRecord: (() => void) | undefined;
+  readonly records = new Records();
   /** Runs after each operation that is stored. */
   afterSave: (() => void) | undefined;
   /** The answer to requests that must cover an earlier context, while the document is gone. */
@@ -50,21 +46,24 @@ export class AutomergeNode {
           if (!this.isReadable) return this.#fail();
           return { ...this.#query(String(path)), context: Buffer.from(this.doc ? "read" : ""), heedsAtLeast: true };
         },
-        get: () => holding(this.identity),
+        get: (request) => this.records.get(request),
+        scan: (request) => this.records.scan(request),
         apply: ({ op, context, unlessRemoved }) => {
           if (this.isDeleteRacing) this.doc = undefined;
           this.isDeleteRacing = false;
           if (context.length > 0 && !this.doc && this.contextFailure) return this.contextFailure;
           return !this.doc && unlessRemoved ? CHANGED : this.#apply(op);
         },
-        put: ({ keyspace, sortKey, value }) => {
+        put: (request) => {
+          const { keyspace, key, sortKey, value } = request;
           if (keyspace === "documents") return this.#put(value);
-          if (sortKey.length > 0) this.relay.set(String(sortKey), value);
-          else if (!this.delaysRecords) this.identity = value;
-          if (sortKey.length === 0) this.afterRecord?.();
+          if (isRecordKey(key)) return this.records.put(request);
+          this.relay.set(String(sortKey), value);
           return this.#changed("relay");
         },
-        delete: ({ keyspace, sortKey }) => {
+        delete: (request) => {
+          const { keyspace, key, sortKey } = request;
+          if (isRecordKey(key)) return this.records.delete(request);
           if (keyspace === "documents") this.doc = undefined;
           this.relay.delete(String(sortKey));
           return this.#changed("relay");

@@ -240,7 +240,7 @@ for (const [removal, contextFailure] of [
     const { repo, network } = await connect();
     const handle = await repo.find<Fields>(DOCUMENT);
     const messages = messagesOf(handle);
-    await until(() => node.identity && acknowledged(handle).length > 0);
+    await until(() => node.records.summary && acknowledged(handle).length > 0);
     node.isDeleteRacing = true;
     node.contextFailure = contextFailure;
     set(handle, "milk");
@@ -262,7 +262,7 @@ for (const [cause, problem] of [
     const { repo } = await first.connect();
     const handle = await repo.find<Fields>(DOCUMENT);
     const messages = messagesOf(handle);
-    await until(() => node.identity && acknowledged(handle).length > 0);
+    await until(() => node.records.summary && acknowledged(handle).length > 0);
     await first.close();
     node.doc = undefined;
     node.contextFailure = failure(problem);
@@ -276,12 +276,14 @@ for (const place of ["the same", "another"]) {
   test(`a delete just after the first save holds at ${place} gateway`, async (t) => {
     const node = new AutomergeNode();
     node.afterSave = () => {
-      if (node.doc?.tea) Object.assign(node, { doc: undefined, delaysRecords: true, afterSave: undefined });
+      if (!node.doc?.tea) return;
+      Object.assign(node, { doc: undefined, afterSave: undefined });
+      node.records.areDelayed = true;
     };
     const first = await serve(t, node);
     const { repo, network } = await first.connect();
     const messages = messagesOf(repo.create<Fields>({ tea: 1 }));
-    await until(() => node.delaysRecords);
+    await until(() => node.records.areDelayed);
     network.disconnect();
     await until(() => first.rooms.size === 0);
     messages.length = 0;
@@ -293,7 +295,7 @@ for (const place of ["the same", "another"]) {
 
 test("changes that were recorded but never saved are admitted", async (t) => {
   const node = new AutomergeNode();
-  node.afterRecord = () => (node.writes = "lost");
+  node.records.afterPut = () => (node.writes = "lost");
   const { repo, network } = await (await serve(t, node)).connect();
   const handle = repo.create<Fields>({ tea: 1 });
   await until(() => node.failures > 0);
@@ -301,11 +303,21 @@ test("changes that were recorded but never saved are admitted", async (t) => {
   assert.equal(node.doc?.tea, undefined);
 
   // The first gateway stays behind with the old node, and so never writes again.
-  const recovered = Object.assign(new AutomergeNode(), { identity: node.identity });
+  const recovered = new AutomergeNode();
+  recovered.records.entries = new Map(node.records.entries);
   recovered.doc = node.doc && Automerge.clone(node.doc);
   await (await serve(t, recovered)).connect({}, repo);
   await until(() => acknowledged(handle).includes("tea"));
-  Object.assign(node, { writes: "succeed", afterRecord: undefined });
+  node.records.afterPut = undefined;
+  node.writes = "succeed";
+});
+
+test("a first save needs no primaries of its record", async (t) => {
+  const node = new AutomergeNode();
+  node.afterSave = () => (node.records.hasQuorum = false);
+  const handle = (await (await serve(t, node)).connect()).repo.create<Fields>({ tea: 1 });
+  await until(() => acknowledged(handle).includes("tea"));
+  assert.ok(node.records.entries.size > 0);
 });
 
 test("a late anchor of another gateway does not undo a delete", async (t) => {
@@ -314,7 +326,7 @@ test("a late anchor of another gateway does not undo a delete", async (t) => {
   const { repo } = await first.connect();
   const handle = await repo.find<Fields>(DOCUMENT);
   const messages = messagesOf(handle);
-  await until(() => node.identity && acknowledged(handle).length > 0);
+  await until(() => node.records.summary && acknowledged(handle).length > 0);
   await first.close();
   node.doc = Automerge.init();
   await (await serve(t, node)).connect({}, repo);
@@ -325,12 +337,15 @@ test("a late anchor of another gateway does not undo a delete", async (t) => {
 test("an anchor is not recorded as history, which an earlier release would take for a delete", async (t) => {
   const node = new AutomergeNode();
   let live: number[][] | undefined;
-  node.afterRecord = () => (live ??= (JSON.parse(String(node.identity)) as { live: number[][] }).live);
+  node.records.afterPut = () => {
+    const { summary } = node.records;
+    if (summary) live ??= (JSON.parse(String(summary)) as { live: number[][] }).live;
+  };
   const handle = (await (await serve(t, node)).connect()).repo.create<Fields>({ tea: 1 });
   await until(() => acknowledged(handle).includes("tea"));
   assert.deepEqual(live, [[1]]);
   // Such a release recognizes a deleted document only by its history, which is recorded once the key has it.
-  await until(() => String(node.identity).includes('"live":[[1],[0]]'));
+  await until(() => String(node.records.summary).includes('"live":[[1],[0]]'));
 });
 
 test("an expired socket gets nothing, and closes after its pong", async (t) => {

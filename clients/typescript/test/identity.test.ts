@@ -6,7 +6,7 @@ import { InvalidContext, Stale, Unavailable } from "../src/errors.js";
 import { Gateway } from "../src/gateway.js";
 import { Identity, type KeyState } from "../src/identity.js";
 import type { QueryOptions } from "../src/options.js";
-import { DOWN, RoomNode } from "./room-node.js";
+import { RoomNode, until } from "./room-node.js";
 
 const [TEMPLATE, ADA, BEN, EVE, ANCHOR] = [0, 1, 2, 3, 4];
 const context = Buffer.from("read");
@@ -100,7 +100,7 @@ test("a restore undoes a truncation, even with part of a mark", async (t) => {
 
 test("an open room needs no record", async (t) => {
   const { node, key, open, room } = await start(t, [ADA]);
-  node.identity = undefined;
+  node.records.entries.clear();
   key.ids = [];
   assert.ok(!(await open()).isDeletedCopy([ADA]));
   assert.ok(await room.check({ ids: [ADA], context }));
@@ -163,16 +163,79 @@ test("with sloppy quorums, a document that the primaries have lost is deleted", 
   assert.ok((await open()).isDeletedCopy([ADA]));
 });
 
-test("with sloppy quorums, a first save does not wait for its record", async (t) => {
-  const { node, key, room } = await start(t, [], { strict: false });
+test("with sloppy quorums, a document is recorded once its primaries are back", async (t) => {
+  const { node, key, open, room } = await start(t, [], { strict: false });
+  Object.assign(key, { ids: [ANCHOR], isSloppy: true });
+  await room.recordAnchor(ANCHOR, context, [ADA]);
+  Object.assign(key, { ids: [ANCHOR, ADA], isSloppy: false });
+  await until(() => node.records.summary);
+  key.ids = [];
+  assert.ok((await open()).isDeletedCopy([ADA]));
+});
+
+test("with sloppy quorums, a document opens without a quorum for its record", async (t) => {
+  const { node, key, open } = await start(t, [ADA], { strict: false });
+  node.records.hasQuorum = false;
+  key.ids = [];
+  assert.ok((await open()).isDeletedCopy([ADA]));
+});
+
+/** Creates the document in two datacenters, neither of which sees the other's writes until both are done. */
+async function createTwice(t: TestContext) {
+  const { node, key, open, room } = await start(t, []);
+  const other = await open();
   key.ids = [ANCHOR];
-  node.recordFailure = DOWN;
-  assert.ok(!(await room.recordAnchor(ANCHOR, context, [ADA])));
+  await room.recordAnchor(ANCHOR, context, [ADA]);
+  const earlier = node.records.entries;
+  node.records.entries = new Map();
+  key.ids = [ANCHOR + 1];
+  await other.recordAnchor(ANCHOR + 1, context, [BEN]);
+  node.records.entries = new Map([...earlier, ...node.records.entries]);
+  key.ids = [ANCHOR, ANCHOR + 1, ADA, BEN];
+  return { node, key, open };
+}
+
+for (const contextError of [undefined, STALE, REPLACED]) {
+  test(`the records of two datacenters both count (${contextError?.message ?? "tombstone"})`, async (t) => {
+    const { node, key, open } = await createTwice(t);
+    Object.assign(key, { ids: [], contextError });
+    const later = await open();
+    assert.deepEqual(
+      [ADA, BEN, EVE].map((id) => later.isDeletedCopy([id])),
+      [true, true, false],
+    );
+    assert.deepEqual([later.generation, node.records.entries.size], [1, 2]);
+  });
+}
+
+test("a backup with the marks of only one record is no delete", async (t) => {
+  const { key, open } = await createTwice(t);
+  const copy = key.ids;
+  Object.assign(key, { ids: [ANCHOR, ADA], contextError: REPLACED });
+  assert.ok(!(await open()).isDeletedCopy(copy));
+});
+
+test("a record outlasts an unresolved read that lacks its marks", async (t) => {
+  const { key, open } = await createTwice(t);
+  Object.assign(key, { ids: [ANCHOR], unresolved: "quarantined" });
+  assert.ok(!(await open()).isDeletedCopy([BEN]));
+  Object.assign(key, { ids: [], unresolved: undefined });
+  assert.ok((await open()).isDeletedCopy([BEN]));
+});
+
+test("the single entry of an earlier build is read", async (t) => {
+  const { node, open } = await start(t, []);
+  const marks = { live: [[ANCHOR]], deleted: [[BEN]], anchor: ANCHOR, authors: [[ADA]] };
+  const record = { ...marks, generation: 1, context: context.toString("base64") };
+  node.records.entries.set("", Buffer.from(JSON.stringify(record)));
+  const later = await open();
+  assert.deepEqual([later.isDeletedCopy([ADA]), later.isDeletedCopy([BEN]), later.generation], [true, true, 2]);
 });
 
 test("a template that an earlier release has noted is no mark", async (t) => {
   const { node, key, open } = await start(t, []);
-  node.identity = Buffer.from(JSON.stringify({ generation: 0, live: [], context: "", deleted: [], hasTemplate: true }));
+  const record = { generation: 0, live: [], context: "", deleted: [], hasTemplate: true };
+  node.records.entries.set("", Buffer.from(JSON.stringify(record)));
   key.ids = [TEMPLATE];
   const room = await open();
   key.ids = [];
@@ -215,5 +278,6 @@ test("a record stays small", async (t) => {
     key.ids = Array.from({ length: 100 }, (_, index) => round * 1e8 + index);
     await open();
   }
-  assert.ok(node.identity && node.identity.length < 2500);
+  assert.equal(node.records.entries.size, 2);
+  assert.ok(node.records.summary && node.records.summary.length < 2500);
 });

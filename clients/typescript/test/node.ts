@@ -65,6 +65,10 @@ export function found(values: string[], fields: Partial<wire.GetReply> = {}): wi
   });
 }
 
+export function holding(value: Buffer | undefined): wire.GetReply {
+  return value ? found([""], { siblings: [wire.Sibling.create({ value })] }) : found([]);
+}
+
 export const written = (): wire.WriteReply => wire.WriteReply.create({ context: Buffer.from("written") });
 
 export function answer(result: string | Uint8Array): wire.QueryReply {

@@ -46,7 +46,7 @@ export async function deleteStored(node: RoomNode, gateway: TestGateway): Promis
 /** Deletes the document at its first save. No later record arrives, as if its gateway were slow or had crashed. */
 function deleteAtFirstSave(node: RoomNode): Promise<void> {
   node.afterSave = () => {
-    node.delaysRecords = true;
+    node.records.areDelayed = true;
     node.store(undefined);
   };
   return until(() => !node.afterSave);
@@ -103,12 +103,13 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
       const first = await start(t, node, []);
       assert.ok(!(await isRefused(first.open(doc))));
       let records = 0;
-      node.afterRecord = () => records++;
-      node.delaysRecords = doesStop;
+      node.records.afterPut = () => records++;
+      node.records.areDelayed = doesStop;
       node.store(Buffer.from(updateWith("old")));
       await until(() => doc.getText().toJSON() === "old" && records > 0);
 
-      Object.assign(node, { isWatchBehind: true, delaysRecords: false });
+      node.isWatchBehind = true;
+      node.records.areDelayed = false;
       node.store(undefined);
       if (doesStop) await first.stop();
       assert.ok(await isRefused((await start(t, node, [])).open(docWith(Y.encodeStateAsUpdate(doc)))));
@@ -117,7 +118,7 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
 
   test("edits that were recorded but never saved are admitted", async (t) => {
     const [node, update] = [new RoomNode(), updateWith("unsaved")];
-    node.afterRecord = () => node.cutOff.add(0);
+    node.records.afterPut = () => node.cutOff.add(0);
     const author = (await start(t, node, [])).open(docWith(update));
     await until(() => node.failedSaves > 0);
     author.provider.disconnect();
@@ -127,27 +128,47 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     node.cutOff.clear();
   });
 
-  test("the first save waits for its record, and later ones do not", async (t) => {
-    const [node, doc] = [new RoomNode(), docWith(updateWith("a"))];
-    node.recordFailure = DOWN;
-    (await start(t, node, [])).open(doc);
-    await until(() => node.failedRecords > 1);
-    const textWithoutRecord = node.text;
-    node.recordFailure = undefined;
-    await until(() => node.text === "a");
-    assert.equal(textWithoutRecord, "");
-
-    node.recordFailure = DOWN;
-    doc.getText().insert(1, "b");
-    await until(() => node.text === "ab");
-    node.recordFailure = undefined;
+  test("a first save needs no primaries of its record, and its delete holds", async (t) => {
+    const [node, doc, update] = [new RoomNode(), new Y.Doc(), updateWith("old")];
+    assert.ok(!(await isRefused((await start(t, node, [])).open(doc))));
+    node.records.hasQuorum = false;
+    Y.applyUpdate(doc, update);
+    await deleteAtFirstSave(node);
+    node.records.hasQuorum = true;
+    assert.ok(await isRefused((await start(t, node, [])).open(docWith(update))));
   });
+
+  test("a record that the relay does not take follows the first save", async (t) => {
+    const [node, update] = [new RoomNode(), updateWith("old")];
+    node.records.putFailure = DOWN;
+    (await start(t, node, [])).open(docWith(update));
+    await until(() => node.text === "old");
+    node.isWatchBehind = true;
+    node.store(undefined);
+    node.records.putFailure = undefined;
+    await until(() => node.records.entries.size > 0);
+    assert.ok(await isRefused((await start(t, node, [])).open(docWith(update))));
+  });
+
+  for (const hasTemplate of [false, true]) {
+    test(`content ${hasTemplate ? "after a stored template" : "of a new key"} is recorded before a reader gets it`, async (t) => {
+      const [node, doc, template] = [new RoomNode(), new Y.Doc(), updateWith("!")];
+      if (hasTemplate) node.store(Buffer.from(template));
+      assert.ok(!(await isRefused((await start(t, node, [template])).open(doc))));
+      // No later record arrives, as if the gateway had crashed.
+      doc.on("update", () => (node.records.areDelayed = true));
+      node.store(Buffer.from(Y.mergeUpdates([template, updateWith("old")])));
+      await until(() => doc.getText().toJSON().includes("old"));
+      node.store(undefined);
+      assert.ok(await isRefused((await start(t, node, [template])).open(docWith(Y.encodeStateAsUpdate(doc)))));
+    });
+  }
 
   test("a record that can never be written is reported, and stops no save", async (t) => {
     const node = new RoomNode();
-    node.recordFailure = failure({ missingRight: {} });
+    node.records.putFailure = failure({ missingRight: {} });
     (await start(t, node, [])).open(docWith(updateWith("a")));
-    await until(() => node.text === "a" || node.failedRecords > 2);
+    await until(() => node.text === "a" || node.records.failedPuts > 2);
     assert.equal(node.text, "a");
     assert.ok(node.errors.some((error) => error instanceof MissingRight));
   });

@@ -8,7 +8,8 @@ import * as Y from "yjs";
 import type { GatewayOptions } from "../src/gateway.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
-import { answer, failure, found, scripted, written } from "./node.js";
+import { answer, failure, holding, scripted, written } from "./node.js";
+import { isRecordKey, Records } from "./records.js";
 import * as plugin from "./yjs-plugin.js";
 
 export const DOWN = failure({ code: status.UNAVAILABLE, notServing: {} });
@@ -27,14 +28,7 @@ export async function until(condition: () => unknown): Promise<void> {
 export class RoomNode {
   state: Buffer | undefined;
   readonly relay = new Map<string, Buffer>();
-  /** The entry of the relay that identifies the document. */
-  identity: Buffer | undefined;
-  /** Runs after each write of that entry. */
-  afterRecord: (() => void) | undefined;
-  /** Whether writes of that entry have no effect, as if they were still on their way. */
-  delaysRecords = false;
-  recordFailure: object | undefined;
-  failedRecords = 0;
+  readonly records = new Records();
   /** Whether watches of the document miss all changes. */
   isWatchBehind = false;
   /** Whether the tombstone is gone, so that no read covers an earlier context. */
@@ -103,13 +97,17 @@ export class RoomNode {
         this.afterSave = undefined;
         return reply;
       },
-      get: () => holding(this.identity),
-      put: ({ sortKey, value }) => {
-        if (sortKey.length === 0) return this.#record(value);
+      get: (request) => this.records.get(request),
+      scan: (request) => this.records.scan(request),
+      put: (request) => {
+        const { key, sortKey, value } = request;
+        if (isRecordKey(key)) return this.records.put(request);
         this.relay.set(String(sortKey), value);
         return this.#changed("relay");
       },
-      delete: ({ keyspace, sortKey }) => {
+      delete: (request) => {
+        const { keyspace, key, sortKey } = request;
+        if (isRecordKey(key)) return this.records.delete(request);
         if (keyspace === "documents") {
           this.deletes++;
           return this.store(undefined);
@@ -120,16 +118,6 @@ export class RoomNode {
     });
     const onError = (error: Error) => this.errors.push(error);
     return { documents: db.keyspace("documents"), relay: db.keyspace("relay"), onError };
-  }
-
-  #record(value: Buffer): object {
-    if (this.recordFailure) {
-      this.failedRecords++;
-      return this.recordFailure;
-    }
-    if (!this.delaysRecords) this.identity = value;
-    this.afterRecord?.();
-    return this.#changed("relay");
   }
 
   #query({ path, atLeast }: wire.QueryRequest): object {
@@ -165,10 +153,6 @@ export class RoomNode {
     const next = Buffer.from(String(this.#versions[keyspace]));
     return this.#failRead() ?? wire.WatchReply.create({ items, cursor: next, reset, listingDone: reset });
   }
-}
-
-export function holding(value: Buffer | undefined): wire.GetReply {
-  return value ? found([""], { siblings: [wire.Sibling.create({ value })] }) : found([]);
 }
 
 function missing(): wire.QueryReply {
