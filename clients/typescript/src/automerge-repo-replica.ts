@@ -52,6 +52,7 @@ export class Replica {
       },
       // Neither id can come from a template, so each is a mark by itself.
       isAuthor: () => true,
+      sharedAnchor: EXISTS,
     });
     this.#handlers = handlers;
     // The backend would otherwise keep a patch for each change.

@@ -78,6 +78,8 @@ export interface IdentitySource {
   isAuthor(id: number): boolean;
   /** The ids of declared templates. Any document may hold them, even if a record has them as a mark. */
   templateIds?: Iterable<number>;
+  /** The anchor that all gateways use, if they have none of their own. */
+  sharedAnchor?: number;
 }
 
 /** One room's access to the record of its document. */
@@ -301,13 +303,21 @@ export class Identity {
     }
     // A backup may hold an older version, with only some of the ids.
     const lacksDocument = (state: KeyState): boolean =>
-      isReplaced ? ids.length > 0 && !holdsAny(state.ids, ids) : lacksAll(state.ids, marks);
+      isReplaced ? ids.length > 0 && !holdsAny(state.ids, ids) : lacksAll(state.ids, this.#decisive(marks));
     let state = await this.#read();
     if (!isReplaced && wasStrict !== true) return later(state, false);
     // The gateway's own quorum may miss a live document: rotating the signing key also invalidates contexts, and
     // unreachable replicas look like a collected tombstone.
     if (lacksDocument(state)) state = await this.#read({ read: isReplaced ? "quorum" : "all", strict: true });
     return later(state, lacksDocument(state), isReplaced);
+  }
+
+  /** Leaves out the marks that a key can get again after a delete, unless there are no others. */
+  #decisive(marks: Mark[]): Mark[] {
+    const { templateIds = [], sharedAnchor } = this.#source;
+    const recurring = new Set([...templateIds, sharedAnchor]);
+    const unique = marks.filter((mark) => mark.some((id) => !recurring.has(id)));
+    return unique.length > 0 ? unique : marks;
   }
 
   #read(options?: QueryOptions): Promise<KeyState> {

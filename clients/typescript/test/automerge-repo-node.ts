@@ -25,6 +25,8 @@ export class AutomergeNode {
   afterSave: (() => void) | undefined;
   /** The answer to requests that must cover an earlier context, while the document is gone. */
   contextFailure: object | undefined;
+  /** Whether the tombstone is gone, so that no read covers an earlier context. */
+  isCollected = false;
   /** Whether the key is deleted just before the next save arrives. */
   isDeleteRacing = false;
   /** A quarantined put is acknowledged, and leaves the key unresolved. */
@@ -43,6 +45,7 @@ export class AutomergeNode {
         watch: (request) => this.#watch(request),
         query: ({ path, atLeast }) => {
           if (atLeast.length > 0 && !this.doc && this.contextFailure) return this.contextFailure;
+          if (atLeast.length > 0 && this.isCollected) return failure({ stale: {} });
           if (!this.isReadable) return this.#fail();
           return { ...this.#query(String(path)), context: Buffer.from(this.doc ? "read" : ""), heedsAtLeast: true };
         },

@@ -320,19 +320,22 @@ test("a first save needs no primaries of its record", async (t) => {
   assert.ok(node.records.entries.size > 0);
 });
 
-test("a late anchor of another gateway does not undo a delete", async (t) => {
-  const node = nodeWithDocument();
-  const first = await serve(t, node);
-  const { repo } = await first.connect();
-  const handle = await repo.find<Fields>(DOCUMENT);
-  const messages = messagesOf(handle);
-  await until(() => node.records.summary && acknowledged(handle).length > 0);
-  await first.close();
-  node.doc = Automerge.init();
-  await (await serve(t, node)).connect({}, repo);
-  await until(() => messages.length > 0 || node.doc?.tea);
-  assert.deepEqual([messages[0]?.merganser, node.doc.tea], ["deleted", undefined]);
-});
+for (const isCollected of [false, true]) {
+  test(`a late anchor of another gateway does not undo a ${isCollected ? "collected " : ""}delete`, async (t) => {
+    const node = nodeWithDocument();
+    const first = await serve(t, node);
+    const { repo } = await first.connect();
+    const handle = await repo.find<Fields>(DOCUMENT);
+    const messages = messagesOf(handle);
+    await until(() => node.records.summary && acknowledged(handle).length > 0);
+    await first.close();
+    node.doc = Automerge.init();
+    node.isCollected = isCollected;
+    await (await serve(t, node)).connect({}, repo);
+    await until(() => messages.length > 0 || node.doc?.tea);
+    assert.deepEqual([messages[0]?.merganser, node.doc.tea], ["deleted", undefined]);
+  });
+}
 
 test("an anchor is not recorded as history, which an earlier release would take for a delete", async (t) => {
   const node = new AutomergeNode();

@@ -230,6 +230,19 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     await until(() => node.text === "old");
   });
 
+  test("a declared template that is stored again does not hide a collected delete", async (t) => {
+    const [node, template] = [new RoomNode(), updateWith("!")];
+    node.store(Buffer.from(template));
+    const first = await start(t, node, [template]);
+    first.open(docWith(updateWith("old")));
+    const copy = await deleteStored(node, first);
+    node.isCollected = true;
+    node.store(Buffer.from(template));
+    const second = await start(t, node, [template]);
+    assert.ok(await isRefused(second.open(copy)));
+    assert.ok(!(await isRefused(second.open(docWith(template)))));
+  });
+
   test("an author is recognized after many visitors", async (t) => {
     const [node, doc] = [new RoomNode(), new Y.Doc()];
     const first = await start(t, node);
