@@ -6,6 +6,7 @@
 import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import type { Entry } from "./entry.js";
+import { Changed } from "./errors.js";
 import type { Gateway } from "./gateway.js";
 import { type IdentityRecord, NO_RECORD } from "./identity-record.js";
 import { parseJson } from "./json.js";
@@ -74,8 +75,11 @@ export class IdentityStore {
     return this.#list(false);
   }
 
-  /** Stores a record that includes the `merged` ones. If that fails, reads return it until `flush` has stored it. */
-  async write(record: IdentityRecord, { records, isComplete }: Listing, merged: StoredRecord[]): Promise<void> {
+  /**
+   * Stores a record that includes the `merged` ones, and returns whether it has become the summary. If it cannot be
+   * stored, reads return it until `flush` succeeds.
+   */
+  async write(record: IdentityRecord, { records, isComplete }: Listing, merged: StoredRecord[]): Promise<boolean> {
     const replaced = merged.flatMap(({ sortKeys }) => sortKeys).filter((sortKey) => sortKey !== SUMMARY);
     for (const sortKey of replaced) {
       this.#known.delete(sortKey);
@@ -83,11 +87,13 @@ export class IdentityStore {
     }
     await this.#add(randomUUID(), record);
     // The summary may hold a record that was not read, and only fallback replicas may have the new entry.
-    if (!isComplete) return;
+    if (!isComplete) return false;
     const options = { blind: true, timeoutMs: WRITE_MS } as const;
-    const writes: Promise<unknown>[] = replaced.map((key) => this.#relay.delete([this.#partition, key], options));
-    if (merged.length === records.length) writes.push(this.#put(SUMMARY, record));
-    await Promise.all(writes);
+    const [isSummary] = await Promise.all([
+      merged.length === records.length && this.#summarize(record, merged),
+      ...replaced.map((sortKey) => this.#relay.delete([this.#partition, sortKey], options)),
+    ]);
+    return isSummary;
   }
 
   /** Stores the records whose writes have failed. */
@@ -97,14 +103,24 @@ export class IdentityStore {
 
   async #add(sortKey: string, record: IdentityRecord): Promise<void> {
     this.#unwritten.set(sortKey, record);
-    await this.#put(sortKey, record);
-    this.#unwritten.delete(sortKey);
-  }
-
-  async #put(sortKey: string, record: IdentityRecord): Promise<void> {
     const options = { blind: true, ttlMs: RECORD_MS, timeoutMs: WRITE_MS } as const;
     await this.#relay.put([this.#partition, sortKey], JSON.stringify(record), options);
     this.#known.set(sortKey, record);
+    this.#unwritten.delete(sortKey);
+  }
+
+  /** Replaces only a summary that was merged, because an earlier build keeps its record nowhere else. */
+  async #summarize(record: IdentityRecord, merged: StoredRecord[]): Promise<boolean> {
+    const entry = await this.#relay.get(this.#partition, { timeoutMs: READ_MS });
+    if (entry.exists && !merged.some((stored) => isDeepStrictEqual(stored.record, recordOf(entry)))) return false;
+    try {
+      await entry.putIfUnchanged(JSON.stringify(record), { ttlMs: RECORD_MS, timeoutMs: WRITE_MS });
+    } catch (error) {
+      if (error instanceof Changed) return false;
+      throw error;
+    }
+    this.#known.set(SUMMARY, record);
+    return true;
   }
 
   async #scan(options: ReadOptions): Promise<void> {

@@ -222,8 +222,14 @@ export class Identity {
       record.live = before.live;
       if (!isSame) this.#retryLater();
     } else if (!isSame || isRenewal) {
-      // A failure stops neither a read nor a save.
-      await this.#store.write(record, listing, merged).catch((error: unknown) => this.#onFailure(error));
+      try {
+        const isSummary = await this.#store.write(record, listing, merged);
+        // Earlier builds read only the summary, and cannot learn the authors from the key.
+        if (first && listing.isComplete && !isSummary) this.#retryLater();
+      } catch (error) {
+        // A failure stops neither a read nor a save.
+        this.#onFailure(error);
+      }
     }
     this.#record = record;
     this.#generation ??= record.generation;
@@ -258,8 +264,10 @@ export class Identity {
     const state = since ?? read;
     if (state.unresolved !== undefined && !holds(state.ids, seen.ids)) return state;
 
-    // A backup may lack the later marks of a document that it brings back.
-    if (since?.isReplaced && holdsAny(state.ids, record.deleted.flat())) record.deleted = [];
+    // A backup may lack the later marks of a document that it brings back. But a key that still has the live anchor
+    // shares only a template with the deleted documents.
+    const keepsAnchor = seen.ids.some((id) => id === record.anchor && state.ids.includes(id));
+    if (since?.isReplaced && !keepsAnchor && holdsAny(state.ids, record.deleted.flat())) record.deleted = [];
     const isRestored = since?.isReplaced === true && holdsAny(state.ids, liveIds);
     if (since?.isGone && !isRestored) {
       addDeleted(record, [...record.authors, ...record.live], state.ids);

@@ -98,6 +98,19 @@ test("a restore undoes a truncation, even with part of a mark", async (t) => {
   assert.ok(!(await open()).isDeletedCopy([TEMPLATE, ADA]));
 });
 
+test("a restore of a new document does not undo the delete of one with the same template", async (t) => {
+  const { key, open } = await start(t, [TEMPLATE, ADA]);
+  key.ids = [];
+  const room = await open();
+  key.ids = [ANCHOR];
+  await room.recordAnchor(ANCHOR, context, [TEMPLATE, BEN]);
+  Object.assign(key, { ids: [ANCHOR, TEMPLATE, BEN], contextError: REPLACED });
+  const later = await open();
+  assert.deepEqual([later.isDeletedCopy([TEMPLATE, ADA]), later.isDeletedCopy([TEMPLATE, BEN])], [true, false]);
+  key.ids = [TEMPLATE, ADA];
+  assert.ok(!(await open()).isDeletedCopy([TEMPLATE, ADA]));
+});
+
 test("an open room needs no record", async (t) => {
   const { node, key, open, room } = await start(t, [ADA]);
   node.records.entries.clear();
@@ -230,6 +243,35 @@ test("the single entry of an earlier build is read", async (t) => {
   node.records.entries.set("", Buffer.from(JSON.stringify(record)));
   const later = await open();
   assert.deepEqual([later.isDeletedCopy([ADA]), later.isDeletedCopy([BEN]), later.generation], [true, true, 2]);
+});
+
+/** Lets an earlier build write its record just after the next put. Returns that entry. */
+function raceEarlierBuild({ records }: RoomNode, authors: number[][]): Buffer {
+  const marks = { live: [[ANCHOR]], deleted: [], anchor: ANCHOR, authors };
+  const entry = Buffer.from(JSON.stringify({ ...marks, generation: 0, context: context.toString("base64") }));
+  records.afterPut = () => {
+    records.afterPut = undefined;
+    records.entries.set("", entry);
+  };
+  return entry;
+}
+
+test("a concurrent record of an earlier build is kept", async (t) => {
+  const { node, key, open, room } = await start(t, []);
+  key.ids = [ANCHOR];
+  raceEarlierBuild(node, [[ADA]]);
+  await room.recordIfNew({ ids: [ANCHOR], context });
+  key.ids = [];
+  assert.ok((await open()).isDeletedCopy([ADA]));
+});
+
+test("an earlier build gets the authors of both concurrent first saves", async (t) => {
+  const { node, key, room } = await start(t, []);
+  key.ids = [ANCHOR, ANCHOR + 1];
+  const earlier = raceEarlierBuild(node, [[ADA]]);
+  await room.recordAnchor(ANCHOR + 1, context, [BEN]);
+  await until(() => node.records.summary !== earlier);
+  assert.ok(String(node.records.summary).includes(`"authors":[[${ADA}],[${BEN}]]`));
 });
 
 test("a template that an earlier release has noted is no mark", async (t) => {
