@@ -5,10 +5,13 @@
 //! (R20). [`fold`] runs wherever plugins are called.
 
 mod creation;
+mod deleted;
+mod kept;
 mod replay;
 mod resends;
 mod runs;
 mod steps;
+mod trunk;
 mod work;
 
 use crate::base::id::{ActorId, Dot};
@@ -77,11 +80,8 @@ pub(crate) fn bases(
     };
     let bases = search.bases(lineages);
     // Nodes of earlier protocols pass the lost base to the plugin, and all nodes must get the same result.
-    let awaits_base = || {
-        bases.iter().any(Base::is_lost)
-            && !awaited_merges(state).is_empty()
-            && state.iter().any(|(_, version)| version.lists_requests())
-    };
+    let awaits_base =
+        || bases.iter().any(Base::is_lost) && !awaited_merges(state).is_empty() && state.lists_requests();
     if settings.merge_at_write && (search.must_wait || awaits_base()) {
         return postponed();
     }

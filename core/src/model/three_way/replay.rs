@@ -10,9 +10,7 @@ use super::steps::{self, Before, Plan, Step};
 use super::{Place, RESTORED_BYTES_MAX, last_dot};
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{
-    Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version, delete_before_all,
-};
+use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
 use std::cmp::Reverse;
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
@@ -34,14 +32,7 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     }
     let mut pasts = Vec::from_iter(versions.into_iter().map(|(past, _)| past));
     pasts.extend(state.hidden().map(|(dot, version)| Past::of(*dot, version)));
-    let mut plans = steps::find(state, &pasts, &DotSet::new(), mutant);
-    if plans.is_empty()
-        && state.iter().any(|(_, version)| version.lists_requests())
-        && awaited_merges(state).is_empty()
-        && !mutant!(mutant, SuccessorNeedsBase)
-    {
-        plans = find_beside_deletes(state, &mut pasts, mutant);
-    }
+    let mut plans = steps::find(state, &pasts, mutant);
     let last = plans.pop()?;
     // Each plan has its own budget of restored bytes.
     let better = plans.into_iter().find_map(|plan| restore_plan(&mut pasts.clone(), plan));
@@ -60,77 +51,6 @@ fn restore_plan(pasts: &mut [Past], plan: Plan) -> Option<Base> {
         siblings.push(after);
     }
     Some(Base::Replay { siblings, bases, is_guess })
-}
-
-/// Searches for steps that do without the values which a delete has removed, because a delete keeps no base.
-fn find_beside_deletes(state: &Siblings, pasts: &mut [Past], mutant: Option<Mutant>) -> Vec<Plan> {
-    inherit_deletes(pasts);
-    if pasts.iter().take(state.values().count()).any(|past| may_undo_delete(past, pasts)) {
-        return Vec::new();
-    }
-    // The document that follows a delete can be joined as a concurrent creation. The delete that has seen the most stays
-    // in force if possible, so that a stale put does not bring its base back.
-    let deletes = pasts.iter().take(state.values().count()).filter_map(Past::deleted);
-    let deepest = deletes.max_by_key(|delete| delete.depth()).cloned();
-    let mut created = pasts.to_vec();
-    for in_force in [deepest.as_ref(), None] {
-        created.iter_mut().filter(|past| past.deleted() != in_force).for_each(Past::begin_at_creation);
-        let plans = steps::find(state, &created, &DotSet::new(), mutant);
-        if !plans.is_empty() {
-            pasts.swap_with_slice(&mut created);
-            return plans;
-        }
-    }
-    // An edit that is concurrent with a delete can still add its own change.
-    let mut deleted = DotSet::new();
-    for (dot, version) in state.iter().filter(|(_, version)| version.content.value().is_none()) {
-        deleted.join(&Lineage::of_version(*dot, version).dots);
-    }
-    let plans = steps::find(state, pasts, &deleted, mutant);
-    // Only the edit ids show what a value contains, and a version lacks those of unreceived writes.
-    if !plans.is_empty() || state.values().any(|(_, version)| version.unreceived().is_some()) {
-        return plans;
-    }
-    // A document that was created beside a delete, and has since been joined with it, is a concurrent creation too.
-    pasts.iter_mut().take(state.values().count()).for_each(Past::forget_deleted_writes);
-    steps::find(state, pasts, &DotSet::new(), mutant)
-}
-
-/// Gives each version the delete after which its document was created. If its editor has changed nodes, only an earlier,
-/// hidden version keeps that.
-fn inherit_deletes(pasts: &mut [Past]) {
-    let mut order = Vec::from_iter(0..pasts.len());
-    order.sort_by_key(|version| pasts[*version].ancestors()[0].lineage.depth());
-    for &earlier in &order {
-        let source = pasts[earlier].ancestors();
-        let Some(index) = delete_before_all(source.iter()) else { continue };
-        let (value, delete) = (source[0].lineage.clone(), source[index].clone());
-        for later in pasts.iter_mut().filter(|later| later.deleted().is_none()) {
-            let mut lineages =
-                later.ancestors().iter().filter(|kept| kept.has_value).map(|kept| &kept.lineage);
-            if lineages.clone().any(|lineage| *lineage == value)
-                && lineages.all(|it| delete.lineage.within(it))
-            {
-                later.push(delete.clone(), None, None);
-            }
-        }
-    }
-}
-
-/// Returns whether `version` descends from a delete, and lacks a put without a base that has not seen that delete. In
-/// such a put, the client's own change cannot be told from the deleted document.
-fn may_undo_delete(version: &Past, all: &[Past]) -> bool {
-    let writes = &version.ancestors()[0].lineage.dots;
-    for delete in
-        version.ancestors().iter().filter(|kept| !kept.has_value && kept.lineage != Lineage::default())
-    {
-        for other in all.iter().filter(|other| !delete.lineage.within(&other.ancestors()[0].lineage)) {
-            if other.puts_without_base().any(|dot| !writes.contains(dot)) {
-                return true;
-            }
-        }
-    }
-    false
 }
 
 /// Returns the merges that a version follows, and that have yet to arrive. A join without them would begin an era, and

@@ -4,7 +4,7 @@
 //! never have arrived. So each write must belong to a *run*: consecutive writes of one coordinator, of which the first
 //! has a known parent and the last is a kept version.
 
-use super::steps::is_own_edit;
+use super::trunk::is_own_edit;
 use super::work::Work;
 use crate::base::id::Dot;
 use crate::model::version::{Ancestor, DotSet, EDITS_MAX, Edits, Lineage, Stamp};

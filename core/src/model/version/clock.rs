@@ -22,9 +22,19 @@ pub struct Span {
 }
 
 /// A set of dots, stored as spans that are sorted by actor and counter and neither overlap nor touch.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DotSet {
     spans: Vec<Span>,
+}
+
+impl std::fmt::Debug for DotSet {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut set = f.debug_set();
+        for Span { actor, after, upto } in &self.spans {
+            set.entry(&format_args!("{actor:?}:{}-{upto}", after + 1));
+        }
+        set.finish()
+    }
 }
 
 impl DotSet {

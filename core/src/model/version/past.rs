@@ -213,23 +213,6 @@ impl Past {
             || matches!(self.edits.iter().count(), 0 | EDITS_MAX)
     }
 
-    /// If the document was created after a delete, makes its lineages begin there, as if the key had been new.
-    pub(crate) fn begin_at_creation(&mut self) {
-        let Some(deleted) = self.deleted().cloned() else { return };
-        for ancestor in &mut self.ancestors {
-            ancestor.lineage = Lineage { era: None, dots: ancestor.lineage.dots.minus(&deleted.dots) };
-        }
-    }
-
-    /// Takes the writes of each kept delete out of the lineages, if the value owes nothing to them.
-    pub(crate) fn forget_deleted_writes(&mut self) {
-        let deletes = self.ancestors.iter().filter(|kept| !kept.has_value).map(|kept| &kept.lineage.dots);
-        let deleted = DotSet::union(deletes.filter(|writes| !self.may_contain(writes)));
-        for lineage in self.lineages_mut() {
-            lineage.dots = lineage.dots.minus(&deleted);
-        }
-    }
-
     /// Returns the total size of the values that [`Past::value`] has restored.
     pub(crate) fn restored_bytes(&self) -> usize {
         self.restored_bytes

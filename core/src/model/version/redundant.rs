@@ -26,7 +26,7 @@ impl Siblings {
 
     /// Like [`Siblings::redundant_dots`], for a state that is already in a common era.
     pub(super) fn find_redundant(&self) -> Vec<Dot> {
-        if self.len() < 2 || !self.iter().any(|(_, version)| version.lists_requests()) {
+        if self.len() < 2 || !self.lists_requests() {
             return Vec::new();
         }
         let mut remaining = Vec::from_iter(self.iter().map(|entry| Candidate::of(entry, self)));
@@ -140,14 +140,12 @@ impl<'a> Candidate<'a> {
             && rest.era.is_some()
             && rest.era == Lineage::unknown(self.dot).era;
         // A hashed era was collected with those writes. An editor's era is in its merge, which this has not replaced.
-        if rest.dots.is_empty() && (had_writes || has_own_era || rest.follows_merge()) {
+        if rest.follows_merge() || (rest.dots.is_empty() && (had_writes || has_own_era)) {
             rest.era = None;
         }
         // The others need not be comparable with each other, as when one of them follows a merge that is missing.
         let theirs = DotSet::union(others.iter().map(|other| &other.lineage.dots));
-        let has_era = rest.era.is_none()
-            || rest.starts_within(&theirs)
-            || others.iter().any(|other| other.lineage.era == rest.era);
+        let has_era = rest.era.is_none() || others.iter().any(|other| other.lineage.era == rest.era);
         // An editor's value needs the very attempt that it follows.
         let is_needed = others.iter().any(|other| {
             !other.version.is_delete()

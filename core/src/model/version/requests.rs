@@ -209,7 +209,7 @@ impl Version {
     }
 
     /// Returns the writes that the version builds on and that its coordinator had not received, if there are any.
-    pub(crate) fn unreceived(&self) -> Option<&DotSet> {
+    pub fn unreceived(&self) -> Option<&DotSet> {
         Some(&self.ancestry.as_ref()?.requests.as_ref()?.unreceived).filter(|dots| !dots.is_empty())
     }
 
@@ -231,6 +231,11 @@ impl Version {
 }
 
 impl Siblings {
+    /// Returns whether [`Version::lists_requests`] holds for any version.
+    pub(crate) fn lists_requests(&self) -> bool {
+        self.iter().any(|(_, version)| version.lists_requests())
+    }
+
     /// Returns the writes that any version lists. A hidden one may be the only one that lists a write of the others.
     pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
         self.iter().chain(self.hidden()).flat_map(|(_, version)| version.requests())

@@ -202,6 +202,11 @@ impl Write {
         self.attempt.is_some_and(|attempt| attempt.is_retry())
     }
 
+    /// Returns whether this is a retry, or a first attempt that was so slow that the key already knows of its retry.
+    fn has_other_attempt(&self, siblings: &Siblings) -> bool {
+        self.is_retry() || self.mark().is_some_and(|mark| siblings.seen().has_retry_of(mark))
+    }
+
     fn is_patch(&self) -> bool {
         self.request.as_ref().is_some_and(|request| request.operation.is_patch())
     }

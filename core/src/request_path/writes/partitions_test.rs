@@ -528,7 +528,7 @@ fn attempt_stays_out_of_a_successor() {
 
 #[test]
 fn joined_attempt_stays_out_of_a_successor() {
-    check(merge_at_write(), "a=1 b=1 id=2", &[Mutant::ReplaysFirstAttempt], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 b=1 id=2", &[], |scene, [a, b, _]| {
         scene.set_links(false);
         let create = scene.put("tea=1", Basis::Blind, None, None);
         scene.send(a, &create);

@@ -5,7 +5,7 @@ use super::eras_test::begin_era;
 use crate::base::mutant::Mutant;
 use crate::model::catalog::Settings;
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::request::{Basis, Level, Operation};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem};
 use crate::scenario::MockReply;
 
 #[test]
@@ -362,4 +362,66 @@ fn original_is_not_replayed_after_its_write_back() {
         scene.save(c, &mut ben, "ben=1");
         scene.cluster.plugin_override = plugin;
     });
+}
+
+#[test]
+fn creation_beside_a_delete_is_joined() {
+    check(merge_at_write(), "ben=2 id=1 n=30", &[Mutant::SuccessorNeedsBase], |scene, [a, b, _]| {
+        scene.set_links(false);
+        // A failover is long over, so the value that Ada deletes will not be kept.
+        scene.cluster.run_for(15_000);
+        scene.update(a, "id=1");
+        scene.count(a, "n", 9);
+        let ada = scene.read(a);
+        scene.count(a, "n", 30);
+        scene.update(b, "ben=1");
+        let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
+        scene.send(b, &delete);
+        scene.update(b, "ben=2");
+    });
+}
+
+#[test]
+fn editors_delete_hides_an_attempt_without_its_merge() {
+    check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let patch = scene.patch("cy=1");
+        scene.send(a, &patch);
+        scene.retry(b, &patch);
+        let mut ada = scene.read(b);
+        scene.update(b, "ben=1");
+        scene.save(b, &mut ada, "ada=1");
+        let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
+        scene.send(a, &delete);
+        assert_eq!(scene.read(a).document, GONE);
+    });
+}
+
+#[test]
+fn overtaken_attempt_undoes_no_delete() {
+    check(merge_at_write(), GONE, &[], |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let patch = scene.patch("ada=1");
+        scene.retry(a, &patch);
+        let basis = Basis::Context(scene.read(a).context);
+        let delete = Operation::Delete { basis, request_id: scene.request_id() };
+        scene.send(b, &delete);
+        let outcome = scene.cluster.request(b, Level::One, patch);
+        assert!(matches!(outcome, Outcome::Failed(Problem::Stale { .. })), "{outcome:?}");
+    });
+}
+
+#[test]
+fn editor_outlives_a_deleted_merge_of_an_era() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    begin_era(scene);
+    scene.set_links(false);
+    let mut ada = scene.read(0);
+    let expected = patched(ada.document.as_bytes(), b"b=1 ben=1");
+    scene.update(0, "cy=1");
+    scene.save(0, &mut ada, "a=1");
+    scene.delete(0);
+    scene.update(1, "ben=1");
+    scene.save(1, &mut ada, "b=1");
+    assert_eq!(scene.heal(), expected);
 }

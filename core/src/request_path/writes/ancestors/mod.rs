@@ -170,7 +170,7 @@ impl Write {
             let pin = Pin { at: wall, by: issued.dot };
             // Another coordinator may have applied the first attempt, and replay must then leave this one out. It must
             // also recognize a put without a base.
-            own.pin = (self.is_retry() || lacks_base).then_some(pin);
+            own.pin = (self.has_other_attempt(siblings) || lacks_base).then_some(pin);
             pins::set(&mut candidates, &pasts, &read, (pin, own.pin.is_some()), settled_at);
             let silent = self.primaries.iter().filter(|node| membership.state_of(**node) != MemberState::Up);
             for node in silent.filter(|_| !mutant!(ctx, AttemptsUnpinned)) {

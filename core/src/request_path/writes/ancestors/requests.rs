@@ -92,7 +92,7 @@ impl Write {
         if let Some(inputs) = inputs {
             received.join(&inputs.received_by_versions());
         }
-        // An editor's lineage does not list the writes from before its merge.
+        // An editor's lineage may not list the writes from before its merge.
         if read.follows_merge() && !original.within(&received) {
             original.join(&self.seen().without(&[FIRST_ATTEMPTS]));
         }

@@ -98,7 +98,7 @@ fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
     Some(Read { at_least, ..read })
 }
 
-/// Returns the writes of a lineage since its era began. An editor's era can start with earlier writes, which it hides.
+/// Returns the writes of a lineage since its era began. An editor's era can start with earlier writes.
 fn written_in_era(lineage: &Lineage, pasts: &[Past]) -> DotSet {
     let ancestors = pasts.iter().flat_map(Past::ancestors);
     let bases = ancestors.filter(|kept| kept.dot.is_none() && kept.lineage.era == lineage.era);
@@ -140,11 +140,11 @@ impl Write {
         !self.is_seen_by(siblings)
     }
 
-    /// Returns whether this is a retry whose earlier attempt may be in the document without its id, because another
+    /// Returns whether another attempt of this request may be in the document without its id, because another
     /// client built on it and brought it here. A merge would then apply it twice. A put waits as a sibling. A patch without
     /// a context fails as `Stale` instead, because a sibling would make all later patches fail.
     fn may_be_among_awaited(&self, siblings: &Siblings, pasts: &[Past], wall: Millis) -> bool {
-        if !self.is_retry() {
+        if !self.has_other_attempt(siblings) {
             return false;
         }
         // What the client read before its first attempt cannot contain that.
@@ -153,21 +153,24 @@ impl Write {
             .filter(|_| !self.is_rerun())
             .map(|parent| parent.lineage.clone())
             .unwrap_or_default();
-        if !siblings.awaited().within(&read.dots) {
-            return true;
-        }
-        // An editor's value also has edits that its lineage does not list, and that arrive with its last merge. A merge
-        // from long before this request cannot have it, and may never arrive.
-        let current = Lineage::of_siblings(siblings);
-        let ago_ms = self.request.as_ref().and_then(|request| request.retry_of_ms_ago).unwrap_or(0);
-        let after_merge = written_in_era(&current, pasts);
-        let mut edits = pasts.iter().flat_map(|past| past.edits.iter());
-        current.era != read.era
+        let (current, mut awaited) = (Lineage::of_siblings(siblings), siblings.awaited());
+        // An editor's value also has edits that its lineage does not list, and that arrive with its last merge.
+        if current.era != read.era
             && matches!(current.era, Some(Era::Submitted { merge, .. }) if !siblings.received().contains(merge))
-            && !edits.any(|edit| {
+        {
+            let ago_ms = self.request.as_ref().and_then(|request| request.retry_of_ms_ago).unwrap_or(0);
+            let after_merge = written_in_era(&current, pasts);
+            let is_merge_older = pasts.iter().flat_map(|past| past.edits.iter()).any(|edit| {
                 after_merge.contains(edit.dot)
                     && wall.since(edit.at) > ago_ms.saturating_add(REPLICATION_MS_MAX)
-            })
+            });
+            if !is_merge_older {
+                return true;
+            }
+            // A merge from long before this request cannot have it, and may never arrive. Nor can the writes before it.
+            awaited = awaited.minus(&current.dots.minus(&after_merge));
+        }
+        !awaited.within(&read.dots)
     }
 
     /// Returns whether the key's context covers all writes that the client knows.

@@ -16,12 +16,12 @@ mod successor;
 mod waiting;
 
 use super::{AppliedWrite, Change, FlowContext, Input, Read, Step, Write, plain};
-use crate::base::id::Millis;
+use crate::base::id::{Dot, Millis};
 use crate::base::mutant::mutant;
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, UpdateRun, WriteMerge};
-use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown};
+use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown, Siblings};
 use crate::request_path::writes::RETRY_AFTER_MS;
 use crate::runtime::plugin_calls::count_report;
 use crate::runtime::step::StepContext;
@@ -219,11 +219,7 @@ impl Document {
         if (stored != Some(sent) || is_cut_off) && !mutant!(ctx, ReplyCoversMerge) {
             let mut lineage = Lineage::after_merge(issued.dot, attempt.fingerprint);
             if let KeyState::Causal(stored) = state {
-                // The merged version lacks the requests of these writes, so the next put may only hide them.
-                let hiding = Lineage { dots: stored.awaited().intersection(&self.client_seen), ..lineage };
-                if !hiding.is_long() {
-                    lineage = hiding;
-                }
+                lineage.dots = self.writes_before_merge(write, stored, issued.dot);
             }
             *seen = std::mem::take(&mut self.client_seen);
             *parent = Some(Box::new(Parent { lineage, shown: sent }));
@@ -231,6 +227,24 @@ impl Document {
         } else if let Some(parent) = parent {
             parent.shown = sent;
         }
+    }
+
+    /// Returns the writes that an editor's lineage lists after this `merge`, as far as they fit.
+    fn writes_before_merge(&self, write: &Write, stored: &Siblings, merge: Dot) -> DotSet {
+        // The merged version lacks the requests of these writes, so the next put may only hide them.
+        let awaited = stored.awaited().intersection(&self.client_seen);
+        // The writes of its base tell a node that lacks the merged version what the editor has seen.
+        let mut all = awaited.clone();
+        if let Some(base) = write.context.as_ref().and_then(|context| context.parent.as_ref()) {
+            for (dot, version) in stored.iter().filter(|(_, version)| version.lists_requests()) {
+                let writes = Lineage::of_version(*dot, version).dots;
+                if writes.contains(merge) {
+                    all.join(&base.lineage.dots.intersection(&writes));
+                }
+            }
+        }
+        let choices = [all, awaited].map(|dots| Lineage { era: None, dots });
+        choices.into_iter().find(|lineage| !lineage.is_long()).unwrap_or_default().dots
     }
 }
 
