@@ -2,6 +2,7 @@
 //!
 //! `moves` commits the changes.
 
+use super::faults::FaultKind;
 use super::options::Options;
 use super::rng::SeededRng;
 use super::workload::ATOMIC_NAME;
@@ -152,13 +153,16 @@ impl World {
             let copies: Counts = edited.unwrap_or_else(|| present.iter().collect());
             copies.iter().map(|(it, n)| holders.get(it).map_or(0, |there| *there.min(n))).sum::<u32>() >= 2
         };
-        // Damage to the only copy of a scratch keyspace would stall a change (limitations.md, "Operations").
-        let has_keys = |name: &str| {
-            self.options.administration_period_us != 0 || self.first.catalog.keyspaces.contains_key(name)
+        // Damage to a keyspace with one copy would stall a change (limitations.md, "Operations"). That includes an empty
+        // keyspace, because a node cannot know which keys were in a damaged block.
+        let may_lose_keys = |name: &str| {
+            self.options.allows(FaultKind::BitRot)
+                || self.options.administration_period_us != 0
+                || self.first.catalog.keyspaces.contains_key(name)
         };
-        let mut with_keys = self.moves.factors.iter().filter(|(name, _)| has_keys(name));
+        let mut at_risk = self.moves.factors.iter().filter(|(name, _)| may_lose_keys(name));
         u64::from(holders.values().sum::<u32>()) >= self.options.holders_min()
-            && (!self.options.loses_disks() || with_keys.all(is_enough))
+            && (!self.options.loses_disks() || at_risk.all(is_enough))
     }
 
     /// Records the copies of all keyspaces in the newest metadata.
