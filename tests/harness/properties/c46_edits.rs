@@ -57,6 +57,8 @@ pub struct Ledger {
     pub stored: Vec<Stored>,
     /// For each version of a document, the machine and time of each write to a disk, including hints.
     pub copies: BTreeMap<Dot, Vec<(usize, u64)>>,
+    /// The versions that the trace has described.
+    pub traced: BTreeSet<Dot>,
     /// The deletes that clients sent.
     pub deletes: BTreeMap<OpIndex, Delete>,
     /// The edits that a stored delete had seen. C57 checks when they may return.

@@ -22,9 +22,7 @@ use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{
-    Context, DotSet, Era, KeyState, Lineage, Past, Siblings, Version, codec,
-};
+use merganser_core::model::version::{Context, DotSet, Era, KeyState, Lineage, Past, Siblings, codec};
 use merganser_core::services::handoff;
 
 /// The number of fields that all clients edit. Each also has one of its own.
@@ -471,6 +469,7 @@ impl World {
     pub(super) fn check_documents(&mut self, node: usize, key: KeyIndex, state: &KeyState) -> Check {
         let KeyState::Causal(siblings) = state else { return Ok(()) };
         self.note_awaited(node, key, siblings);
+        self.trace_new_versions(node, key, siblings);
         for (dot, _) in siblings.iter() {
             if let Some(op) = self.history.dots[dot].op {
                 self.history.ledger.on_stored(op, *dot);
@@ -483,11 +482,6 @@ impl World {
             let Some(document) = version.content.value().and_then(|value| Document::decode(value)) else {
                 return violated("C9", format!("{dot} is not a document"));
             };
-            self.trace.note(self.now_us, "dc", [dot.counter, 0, 0], || {
-                let past = Past::of(*dot, version);
-                let lineages = Vec::from_iter(past.ancestors().iter().map(|kept| &kept.lineage));
-                format!("{} is {document:?}, with the lineages {lineages:?}", self.history.name(*dot))
-            });
             let lineage = Lineage::of_version(*dot, version).dots;
             let stored = Stored::new(
                 &self.history,
@@ -512,6 +506,7 @@ impl World {
 
     /// Records what a call of the documents' plugin overwrote or guessed.
     pub(super) fn note_document_call(&mut self, call: &PluginCall) {
+        self.trace_merge(call);
         let ledger = &mut self.history.ledger;
         if let PluginCall::Patch { document: Some(value), patch, .. } = call
             && let (Some(document), Some((field, _))) =
@@ -546,16 +541,6 @@ impl World {
             }
         }
         Ok(())
-    }
-
-    /// Adds a key's context and versions to the trace, including hidden ones, to explain why they are not joined.
-    fn trace_versions(&mut self, key: KeyIndex) {
-        let KeyState::Causal(siblings) = self.final_state(key).joined else { return };
-        self.trace.note(self.now_us, "==", [0; 3], || {
-            let requests = |version: &Version| version.ancestry.as_ref().and_then(|it| it.requests.clone());
-            let versions = Vec::from_iter(siblings.iter().map(|(dot, version)| (dot, requests(version))));
-            format!("key {key} has seen {:?}, and has the versions {versions:?}", siblings.seen())
-        });
     }
 
     fn read_document(&mut self, key: KeyIndex) -> Result<Vec<Document>, Violation> {

@@ -28,6 +28,7 @@ mod conflicts;
 mod copies;
 mod datacenters;
 mod disaster;
+mod document_trace;
 mod documents;
 mod effects;
 pub mod faults;

@@ -24,7 +24,7 @@ pub const LEGEND: &str = "\
   >>  n sends (Lost: dropped, Partitioned: by a partition)   >|  n receives
   w+  n submits a write   w=  n's group commit is done   rd  n's read is done   pl  plugin answers
   a>  c sends a request for an atomic key   <a  its reply
-  dc  a version of a document is written or sent
+  dc  a new version of a document, and what it keeps   dm  documents are merged
   up  boots   KI killed   PW loses power   SD shuts down cleanly   PA paused   RE resumed
   **  a fault, or its end    !!  a notice of core    ==  phase";
 
