@@ -185,6 +185,18 @@ fn an_expired_lease_does_not_return() {
 }
 
 #[test]
+fn a_wrong_clock_hides_no_lease_from_a_scan() {
+    for node in 0..3 {
+        let mut cluster = cluster(Policy::Atomic);
+        cluster.call(0, put(&cluster, "a", Basis::Absent, 1, Some(30_000)));
+        cluster.ahead_ms[node] = 10_000;
+        cluster.run_for(25_000);
+        assert_eq!(cluster.list(node, LEVEL, 10).unwrap().len(), 1);
+        assert_eq!(values(&cluster.get(node, LEVEL)), ["a"]);
+    }
+}
+
+#[test]
 fn collection_leaves_only_a_floor() {
     let mut cluster = cluster(Policy::Atomic);
     let Outcome::Wrote(lease) = cluster.call(0, put(&cluster, "a", Basis::Absent, 1, Some(100))) else {

@@ -152,7 +152,8 @@ impl Chosen<'_> {
             Want::Resolved | Want::Siblings => view::of_register(&self.state.register),
             Want::State => {
                 let state = KeyState::Atomic(self.state.clone()).for_backup(ctx.active_mutant());
-                view::of_state(&state, cluster_view.membership.wall_time(ctx.now))
+                // A value lasts until a round has chosen its expiry, whatever this node's clock says.
+                view::of_state(&state, Millis(0))
             }
         };
         GetReply {
