@@ -140,9 +140,9 @@ for (const { name, policy } of libraries) {
       tab.set(field, value);
       return stored(tab, field);
     };
-    const open = async (t) => {
+    const open = async (t, options) => {
       const keyspaces = { documents: cluster.db.keyspace(policy), relay: cluster.db.keyspace("relay") };
-      const tab = await OPEN[name](t, { ...keyspaces, onError: (error) => t.diagnostic(error.message) });
+      const tab = await OPEN[name](t, { ...keyspaces, ...options, onError: (error) => t.diagnostic(error.message) });
       await save(tab, "first");
       await save(tab, "second");
       return tab;
@@ -204,6 +204,27 @@ for (const { name, policy } of libraries) {
         const tab = await open(t);
         await remove(t, tab);
         await gone(tab);
+      });
+    }
+
+    if (policy === "yjs") {
+      test("a template that is stored after a truncation is no restore", async (t) => {
+        const source = yjsTab();
+        source.set("template", 1);
+        const template = Y.encodeStateAsUpdate(source.doc);
+        const tab = await open(t, { templates: [template] });
+        const storeTemplate = () => cluster.db.keyspace(policy).join(tab.name, template);
+        await storeTemplate();
+        await eventually(async () => assert.ok(tab.doc.getMap().has("template")));
+        // The gateway's queries wait, so that it never finds the key absent.
+        const { query } = Keyspace.prototype;
+        const replacing = truncate().then(storeTemplate);
+        t.mock.method(Keyspace.prototype, "query", function (...args) {
+          return replacing.then(() => query.apply(this, args));
+        });
+        await replacing;
+        await eventually(async () => assert.ok(tab.isRemoved));
+        assert.deepEqual(tab.fieldsOf((await read(tab)).value), { template: 1 });
       });
     }
 

@@ -190,10 +190,10 @@ export class Replica {
   /** Creates the document without changes, and records it. Returns the status on which its first changes are based. */
   async #recordAnchor(): Promise<Status> {
     const status = await this.pull();
-    const context = status.exists ? status.context : await this.#key.create();
+    const context = status.exists ? status.context : (this.#identity.foundContext ?? (await this.#key.create()));
     if (!status.exists) this.#see([EXISTS], context);
     this.#failIfDeleted(await this.#identity.recordAnchor(EXISTS, context, []));
-    return { ...status, exists: true, context };
+    return { ...status, exists: true, context: Buffer.from(context) };
   }
 
   #see(ids: number[], context: Uint8Array): void {

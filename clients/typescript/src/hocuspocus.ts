@@ -3,6 +3,7 @@
 import type * as hocuspocus from "@hocuspocus/server";
 import { IncomingMessage, isTransactionOrigin, MessageType } from "@hocuspocus/server";
 import { messageYjsSyncStep1 } from "y-protocols/sync";
+import { wait } from "./abort.js";
 import { type Disconnect, EXPIRED, refusal, REFUSED, remainingMs, REMOVED, UNAVAILABLE } from "./disconnects.js";
 import { Closed, InvalidArgument, MerganserError } from "./errors.js";
 import type { GatewayOptions, YjsGatewayOptions } from "./gateway.js";
@@ -15,6 +16,8 @@ export type { GatewayOptions, YjsGatewayOptions };
 // As a range in package.json, this would keep npm from installing the client beside any other version.
 const MAJOR_VERSION = 4;
 const MINOR_VERSION_MIN = 8;
+/** If other extensions keep a deleted document loaded for longer, a new client has to reconnect. */
+const UNLOAD_MS = 1000;
 
 /** What the extension reads from a connection's context, as `onAuthenticate` returns it. */
 export interface MerganserContext {
@@ -71,7 +74,11 @@ export class MerganserExtension implements hocuspocus.Extension {
         throw rejection(EXPIRED);
       }
       try {
-        const document = await createDocument(name, request, socketId, config, context);
+        const wasOpen = instance.documents.has(name) || instance.loadingDocuments.has(name);
+        let document = await createDocument(name, request, socketId, config, context);
+        if (wasOpen && (await this.#unloadIfRemoved(document))) {
+          document = await createDocument(name, request, socketId, config, context);
+        }
         if (this.#room(document).end) throw new Closed("the document is closing; open it again");
         return document;
       } catch (error) {
@@ -83,7 +90,6 @@ export class MerganserExtension implements hocuspocus.Extension {
 
   async onLoadDocument({ document, instance }: hocuspocus.onLoadDocumentPayload): Promise<void> {
     const room = this.#rooms.open(document.name, document.awareness, (why) => {
-      for (const connection of document.getConnections()) disconnect(connection, why);
       // Direct connections must neither keep the document from being opened again, nor edit it in vain.
       if (document.directConnectionsCount > 0) {
         document.directConnectionsCount = 0;
@@ -91,6 +97,7 @@ export class MerganserExtension implements hocuspocus.Extension {
           throw new Closed(`the document was closed (${why.reason}); open it again`);
         };
       }
+      for (const connection of document.getConnections()) disconnect(connection, why);
       // If the room ends during a later extension's load, no connection will ever leave the document.
       const unload = async (): Promise<void> => {
         await instance.loadingDocuments.get(document.name);
@@ -149,6 +156,20 @@ export class MerganserExtension implements hocuspocus.Extension {
   /** `Server.destroy` calls this. A program that embeds `Hocuspocus` without a `Server` calls it before it exits. */
   async onDestroy(): Promise<void> {
     await this.#rooms.close();
+  }
+
+  /** Returns whether an open document was deleted, after it has waited for Hocuspocus to unload it. */
+  async #unloadIfRemoved(document: hocuspocus.Document): Promise<boolean> {
+    const room = this.#room(document);
+    // A live document must stay open if its last user leaves meanwhile.
+    if (!room.end) {
+      document.addDirectConnection();
+      await room.beforeJoin();
+      document.removeDirectConnection();
+    }
+    if (room.end !== REMOVED) return false;
+    if (!document.isDestroyed) await wait(UNLOAD_MS, undefined, new Promise((done) => document.once("destroy", done)));
+    return true;
   }
 
   #room(document: hocuspocus.Document): Room {

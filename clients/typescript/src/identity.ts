@@ -30,6 +30,8 @@ import { isTemporary } from "./retry.js";
 
 const MARK_IDS_MAX = 16;
 const CLOSE_MS = 10_000;
+/** How long a room with sloppy quorums waits for primaries before it saves without them. */
+const OPTIONAL_READ_MS = 2000;
 const RETRY_MS = 1000;
 const RETRY_MAX_MS = 30_000;
 /** About an hour. A room tries once more when it closes. */
@@ -50,8 +52,8 @@ export interface KeyState extends Seen {
 
 /** A state that follows an earlier read. */
 interface LaterState extends KeyState {
-  /** Whether the keyspace may have been truncated, created again or restored in between. */
-  isReplaced: boolean;
+  /** Those of its ids that a restore in between may have brought back. */
+  restored: number[];
   /** Whether the document of the earlier read was provably deleted. */
   isGone: boolean;
 }
@@ -89,7 +91,12 @@ export class Identity {
   readonly #source: IdentitySource;
   readonly #stop = new AbortController();
   readonly #store: IdentityStore;
+  /** The ids that a key can get again after a delete. */
+  readonly #recurring: Set<number | undefined>;
+  /** The ids that a primary of the key is known to have had. */
+  readonly #onPrimaries = new Set<number>();
   #record = NO_RECORD;
+  #foundContext: Uint8Array | undefined;
   #generation: number | undefined;
   #hasTemplate = false;
   #isRetrying = false;
@@ -102,12 +109,22 @@ export class Identity {
     this.#gateway = gateway;
     this.#name = name;
     this.#source = source;
+    this.#recurring = new Set([...(source.templateIds ?? []), source.sharedAnchor]);
     this.#store = new IdentityStore(gateway, name, this.#stop.signal);
   }
 
   /** How many documents of this name were deleted before the room's own. */
   get generation(): number {
     return this.#generation ?? this.#record.generation;
+  }
+
+  /** The context of the latest check, if it found the key. An anchor without it could create a deleted key again. */
+  get foundContext(): Uint8Array | undefined {
+    return this.#foundContext;
+  }
+
+  noteOnPrimaries(ids: number[]): void {
+    for (const id of ids) this.#onPrimaries.add(id);
   }
 
   /** Returns whether the record has all these ids among the marks of a live document. */
@@ -187,7 +204,6 @@ export class Identity {
   }
 
   async #update(seen: Seen | undefined, first?: FirstSave): Promise<boolean> {
-    const { strict } = this.#gateway.documents.options({});
     // The records are read before the key, so that they name nothing that was stored after the key was read.
     const listing = await this.#store.read(this.#generation !== undefined);
     const before = merge(listing.records.map(({ record }) => record));
@@ -196,7 +212,7 @@ export class Identity {
 
     // The room's own read also covers a document whose record is lost or not written yet.
     const isInDoubt = seen?.context?.length && !this.#isDeletedIn(before, seen.ids);
-    const own = isInDoubt ? await this.#readSince(seen, this.#marksOf(seen.ids, []), strict) : undefined;
+    const own = isInDoubt ? await this.#readSinceOwn(seen) : undefined;
     // A backup of the same document also lacks the anchor. The room decides by all that it has read.
     if (first && own?.isGone && own.ids.length > 0) throw new Unavailable("the document has lost its anchor", false);
     const { record, state, merged } = await this.#compareAll(listing.records, own ?? (await this.#read()));
@@ -232,6 +248,7 @@ export class Identity {
       }
     }
     this.#record = record;
+    this.#foundContext = state.ids.length > 0 ? state.context : undefined;
     this.#generation ??= record.generation;
     return isDeleted;
   }
@@ -240,7 +257,19 @@ export class Identity {
   async #compareAll(stored: StoredRecord[], state: KeyState): Promise<Comparison> {
     const records = stored.map(({ record }) => ({ ...record }));
     const liveIds = records.flatMap(({ live }) => live.flat());
-    for (const record of records) state = await this.#compare(record, state, liveIds);
+    let undoneGeneration = -1;
+    for (const record of records) {
+      const { generation } = record;
+      const compared = await this.#compare(record, state, liveIds);
+      state = compared.state;
+      if (compared.isUndone) undoneGeneration = Math.max(undoneGeneration, generation);
+    }
+    // Other records may know a restored document only by marks that the backup lacks. A later document stays deleted.
+    for (const [index, record] of records.entries()) {
+      const { generation, deleted } = stored[index].record;
+      if (generation < undoneGeneration) record.deleted = [];
+      if (generation === undoneGeneration) record.deleted = record.deleted.filter((mark) => !deleted.includes(mark));
+    }
 
     const merged: StoredRecord[] = [];
     for (const [index, record] of records.entries()) {
@@ -255,21 +284,25 @@ export class Identity {
 
   /**
    * Sorts the record's marks into live and deleted ones. `liveIds` are those of all records. Returns the state that
-   * decided, which may be a later one.
+   * decided, which may be a later one, and whether a restore has undone a recorded delete.
    */
-  async #compare(record: IdentityRecord, read: KeyState, liveIds: number[]): Promise<KeyState> {
+  async #compare(
+    record: IdentityRecord,
+    read: KeyState,
+    liveIds: number[],
+  ): Promise<{ state: KeyState; isUndone: boolean }> {
     const seen = { ids: record.live.flat(), context: Buffer.from(record.context, "base64") };
     const isInDoubt = !holds(read.ids, seen.ids) || holdsAny(read.ids, record.deleted.flat());
     const since = isInDoubt ? await this.#readSince(seen, record.live, true) : undefined;
     const state = since ?? read;
-    if (state.unresolved !== undefined && !holds(state.ids, seen.ids)) return state;
+    if (state.unresolved !== undefined && !holds(state.ids, seen.ids)) return { state, isUndone: false };
 
     // A backup may lack the later marks of a document that it brings back. But a key that still has the live anchor
     // shares only a template with the deleted documents.
     const keepsAnchor = seen.ids.some((id) => id === record.anchor && state.ids.includes(id));
-    if (since?.isReplaced && !keepsAnchor && holdsAny(state.ids, record.deleted.flat())) record.deleted = [];
-    const isRestored = since?.isReplaced === true && holdsAny(state.ids, liveIds);
-    if (since?.isGone && !isRestored) {
+    const isUndone = !keepsAnchor && holdsAny(since?.restored ?? [], record.deleted.flat());
+    if (isUndone) record.deleted = [];
+    if (since?.isGone && !holdsAny(since.restored, liveIds)) {
       addDeleted(record, [...record.authors, ...record.live], state.ids);
       record.authors = [];
       record.generation++;
@@ -277,7 +310,7 @@ export class Identity {
     const isHeld = (mark: Mark): boolean => holds(state.ids, mark);
     record.live = [...record.live, ...record.deleted].filter(isHeld);
     record.deleted = record.deleted.filter((mark) => !isHeld(mark));
-    return state;
+    return { state, isUndone };
   }
 
   /** Adds the marks of a document with these ids to those that are known. */
@@ -290,46 +323,64 @@ export class Identity {
     return distinct(marks).slice(0, LIVE_MARKS_MAX);
   }
 
+  /** Like `#readSince`, for a read of the room. Fallback replicas alone may have what a sloppy read has found. */
+  #readSinceOwn(seen: Seen): Promise<LaterState> {
+    const isStrict = this.#gateway.documents.options({}).strict === true;
+    const ids = seen.ids.filter((id) => isStrict || this.#onPrimaries.has(id));
+    return this.#readSince(seen, this.#marksOf(ids, []), isStrict);
+  }
+
   /**
-   * Reads the key, and decides whether it has lost the document of an earlier read, which had these marks. Unless that
-   * read `wasStrict`, only fallback replicas may have the document.
+   * Reads the key, and decides whether it has lost the document of an earlier read, of which a primary had these marks.
+   * Unless it `needsAll` primaries, the document counts as live while one is unreachable.
    */
-  async #readSince({ ids, context }: Seen, marks: Mark[], wasStrict: boolean | undefined): Promise<LaterState> {
-    const later = (state: KeyState, isGone: boolean, isReplaced = false): LaterState => ({
-      ...state,
-      isGone: isGone && state.unresolved === undefined,
-      isReplaced,
-    });
-    let isReplaced = false;
+  async #readSince({ ids, context }: Seen, marks: Mark[], needsAll: boolean): Promise<LaterState> {
     try {
       // A lagging replica cannot supply this state.
       const state = context?.length ? await this.#read({ atLeast: context }) : undefined;
       if (state) return later(state, !holds(state.ids, ids));
     } catch (error) {
-      isReplaced = error instanceof InvalidContext;
-      if (!isReplaced && !(error instanceof Stale)) throw error;
+      if (error instanceof InvalidContext) return this.#readReplaced(ids, marks);
+      if (!(error instanceof Stale)) throw error;
     }
-    // A backup may hold an older version, with only some of the ids.
-    const lacksDocument = (state: KeyState): boolean =>
-      isReplaced ? ids.length > 0 && !holdsAny(state.ids, ids) : lacksAll(state.ids, this.#decisive(marks));
-    let state = await this.#read();
-    if (!isReplaced && wasStrict !== true) return later(state, false);
-    // The gateway's own quorum may miss a live document: rotating the signing key also invalidates contexts, and
-    // unreachable replicas look like a collected tombstone.
-    if (lacksDocument(state)) state = await this.#read({ read: isReplaced ? "quorum" : "all", strict: true });
-    return later(state, lacksDocument(state), isReplaced);
+    const state = await this.#read();
+    if (!this.#lacksMarks(state, marks)) return later(state, false);
+    try {
+      // Unreachable replicas look like a collected tombstone.
+      const all = await this.#read({ read: "all", strict: true, ...(!needsAll && { timeoutMs: OPTIONAL_READ_MS }) });
+      return later(all, this.#lacksMarks(all, marks));
+    } catch (error) {
+      if (needsAll || !isTemporary(error)) throw error;
+      return later(state, false);
+    }
   }
 
-  /** Leaves out the marks that a key can get again after a delete, unless there are no others. */
-  #decisive(marks: Mark[]): Mark[] {
-    const { templateIds = [], sharedAnchor } = this.#source;
-    const recurring = new Set([...templateIds, sharedAnchor]);
-    const unique = marks.filter((mark) => mark.some((id) => !recurring.has(id)));
-    return unique.length > 0 ? unique : marks;
+  /** Decides for a keyspace that may have been truncated, created again or restored since it had these ids. */
+  async #readReplaced(ids: number[], marks: Mark[]): Promise<LaterState> {
+    const decide = async (state: KeyState): Promise<LaterState> => {
+      let restored = state.ids.filter((id) => !this.#recurring.has(id));
+      if (restored.length < state.ids.length && (await this.#gateway.mayBeRestored(this.#stop.signal))) {
+        restored = state.ids;
+      }
+      // A backup may hold an older version, with only some of the ids.
+      if (ids.length === 0 || holdsAny(restored, ids)) return later(state, false, restored);
+      return later(state, !holdsAny(state.ids, ids) || this.#lacksMarks(state, marks), restored);
+    };
+    const state = await decide(await this.#read());
+    // The gateway's own quorum may miss a live document, and rotating the signing key also invalidates contexts.
+    return state.isGone ? decide(await this.#read({ read: "quorum", strict: true })) : state;
   }
 
-  #read(options?: QueryOptions): Promise<KeyState> {
-    return this.#source.read({ ...options, signal: this.#stop.signal });
+  /** Ignores the marks that a key can get again after a delete, unless there are no others. */
+  #lacksMarks({ ids }: KeyState, marks: Mark[]): boolean {
+    const unique = marks.filter((mark) => mark.some((id) => !this.#recurring.has(id)));
+    return lacksAll(ids, unique.length > 0 ? unique : marks);
+  }
+
+  async #read(options?: QueryOptions): Promise<KeyState> {
+    const state = await this.#source.read({ ...options, signal: this.#stop.signal });
+    if (!state.isSloppy) this.noteOnPrimaries(state.ids);
+    return state;
   }
 
   #onFailure(error: unknown, seen?: Seen): void {
@@ -355,4 +406,8 @@ export class Identity {
     }
     this.#isRetrying = false;
   }
+}
+
+function later(state: KeyState, isGone: boolean, restored: number[] = []): LaterState {
+  return { ...state, isGone: isGone && state.unresolved === undefined, restored };
 }

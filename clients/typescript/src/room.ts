@@ -4,18 +4,22 @@ import { randomInt } from "node:crypto";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import type { Awareness } from "y-protocols/awareness";
 import * as Y from "yjs";
+import { wait } from "./abort.js";
 import { type Disconnect, REFUSED, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
 import { Closed, Overloaded, Uncertain } from "./errors.js";
 import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS, type YjsGatewayOptions } from "./gateway.js";
+import { holds } from "./identity-record.js";
 import { Identity, type Seen } from "./identity.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
 import { anchorUpdate, clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
 import { isRefusal } from "./yjs-validate.js";
-import { YjsRemote } from "./yjs.js";
+import { type StoreAhead, YjsRemote } from "./yjs.js";
 
 /** Shorter than the 30 seconds after which providers leave a silent server. */
 const LOAD_MS = 20_000;
 const FLUSH_MS = 10_000;
+/** How long a client that joins an open room waits for the cluster. */
+const JOIN_MS = 2000;
 /** A forgotten client becomes known again when it changes or renews its presence. */
 const ANNOUNCED_MAX = 256;
 const UNDECLARED_TEMPLATES =
@@ -65,6 +69,9 @@ export class Room {
   #isIdentityOpen = false;
   #relay: RoomRelay | undefined;
   #adoption: NodeJS.Timeout | undefined;
+  #lastJoinCheck = Promise.resolve();
+  /** The check that has not started yet. One that has may miss a delete, so later clients cannot share it. */
+  #nextJoinCheck: Promise<void> | undefined;
   #isHurrying = false;
   #isFlushDue = false;
   #end: Disconnect | undefined;
@@ -99,6 +106,7 @@ export class Room {
       onRemoved: () => void this.close(REMOVED),
       beforeApply: (ids, context) => this.#recordIfNew({ ids, context }),
       beforeFirstSave: (store) => this.#recordAnchor(store),
+      onReplicated: (ids) => this.#identity.noteOnPrimaries(ids),
       onError: (error) => {
         gateway.report(error, name);
         if (this.#remote.status === "closed") void this.close(UNAVAILABLE);
@@ -128,6 +136,27 @@ export class Room {
     this.#wasAnchored = this.#identity.isAnchored(this.#clients());
     this.#relay = new RoomRelay(this.#gateway, this.#name, this.#awareness, this.#identity.generation);
     this.#awareness.doc.on("update", this.#onUpdate);
+  }
+
+  /** Ends a loaded room whose delete the watch has not reported yet. If the cluster does not answer, the room stays. */
+  beforeJoin(): Promise<void> {
+    this.#nextJoinCheck ??= this.#lastJoinCheck.then(() => {
+      this.#nextJoinCheck = undefined;
+      // The watch and the saves report lasting errors.
+      return this.#closeIfRemoved().catch(() => {});
+    });
+    this.#lastJoinCheck = this.#nextJoinCheck;
+    return wait(JOIN_MS, undefined, this.#nextJoinCheck);
+  }
+
+  async #closeIfRemoved(): Promise<void> {
+    if (this.#end) return;
+    const { ids } = await readClients(this.#gateway.documents, this.#name, { timeoutMs: JOIN_MS });
+    // A room that has not seen the key yet may hold edits that another gateway has saved.
+    const { seen } = this.#remote;
+    if (this.#end || holds(ids, seen?.ids ?? this.#clients())) return;
+    const isDeleted = await this.#identity.check(seen);
+    if (isDeleted || (!seen && this.#identity.hasDeletedCopy(this.#clients()))) this.#remote.closeAsRemoved();
   }
 
   /** Throws unless the cluster could store this update. Once applied, it could not be taken back. */
@@ -164,7 +193,7 @@ export class Room {
   }
 
   /** Lets every gateway recognize the copies of the edits that are about to be saved. Returns whether they are deleted. */
-  async #recordAnchor(store: (update: Uint8Array) => Promise<Uint8Array | undefined>): Promise<boolean> {
+  async #recordAnchor(store: StoreAhead): Promise<boolean> {
     if (this.#wasAnchored) return false;
     // A watch skips states, so the room may have missed both the creation of a document and its delete.
     await this.#identity.check();
@@ -172,7 +201,7 @@ export class Room {
     const update = anchorUpdate(this.#anchor);
     // With this origin it is no user's edit, for which Hocuspocus would keep the document open and run its store hooks.
     Y.applyUpdate(this.#awareness.doc, update, new Relayed("anchor"));
-    const context = await store(update);
+    const context = await store(update, this.#identity.foundContext);
     // A full document refuses the anchor. Its marks were recorded when it was loaded.
     if (!context) return false;
     const isDeleted = await this.#identity.recordAnchor(this.#anchor, context, this.#clients());

@@ -6,7 +6,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as presence from "y-protocols/awareness";
 import { messageYjsSyncStep1, messageYjsSyncStep2, messageYjsUpdate } from "y-protocols/sync";
 import * as Y from "yjs";
-import { type Disconnect, refusal, REMOVED } from "./disconnects.js";
+import { type Disconnect, refusal, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disconnects.js";
 import { checkSize } from "./input.js";
 import type { AwarenessChanges } from "./room-relay.js";
 import type { Room, Rooms } from "./room.js";
@@ -20,8 +20,9 @@ const PRESENCE_BYTES_MAX = 1 << 20;
 
 interface Client {
   readonly readOnly: boolean;
-  /** The state vector of a step 1 that came before the document was loaded. */
+  /** The state vector of a step 1 that came before the greeting. */
   stateVector?: Uint8Array;
+  isGreeted: boolean;
   hasDocument: boolean;
 }
 
@@ -34,6 +35,8 @@ export class ServedDocument {
   readonly #clients = new Map<GatewaySocket, Client>();
   /** For each id in the awareness, the origin of its latest state. */
   readonly #origins = new Map<number, unknown>();
+  readonly #loading: Promise<void>;
+  #isNew = true;
   #isLoaded = false;
   #isUnloading = false;
 
@@ -44,7 +47,10 @@ export class ServedDocument {
     try {
       this.#room = rooms.open(name, this.#awareness, (why) => {
         onEnd();
-        for (const socket of this.#clients.keys()) this.disconnect(socket, why);
+        // A client that has got nothing of this document reconnects to the next room.
+        for (const [socket, { isGreeted }] of this.#clients) {
+          this.disconnect(socket, isGreeted || why === SHUTDOWN ? why : UNAVAILABLE);
+        }
         void this.#room.close().then(() => this.#doc.destroy());
       });
     } catch (error) {
@@ -52,16 +58,19 @@ export class ServedDocument {
       throw error;
     }
     // The room reports a failure, and ends.
-    this.#room.load().then(this.#onLoaded, () => {});
+    this.#loading = this.#room.load().then(this.#onLoaded, () => {});
   }
 
   add(socket: GatewaySocket, readOnly: boolean): void {
-    const client = { readOnly, hasDocument: false };
+    const client = { readOnly, isGreeted: false, hasDocument: false };
     this.#clients.set(socket, client);
     socket.binaryType = "nodebuffer";
     socket.on("message", (data) => this.#serve(socket, () => this.#receive(socket, client, data as Buffer)));
     socket.on("close", () => this.#remove(socket));
-    if (this.#isLoaded) this.#greet(socket, client);
+    // Only for the first client is the load certain to show all earlier deletes.
+    const ready = this.#isNew ? this.#loading : this.#loading.then(() => this.#room.beforeJoin());
+    this.#isNew = false;
+    void ready.then(() => this.#serve(socket, () => this.#greet(socket, client)));
   }
 
   disconnect(socket: GatewaySocket, why: Disconnect): void {
@@ -73,9 +82,8 @@ export class ServedDocument {
     this.#isLoaded = true;
     this.#doc.on("update", (update: Uint8Array) => {
       const message = syncMessage(messageYjsUpdate, update);
-      for (const socket of this.#clients.keys()) send(socket, message);
+      for (const [socket, { isGreeted }] of this.#clients) if (isGreeted) send(socket, message);
     });
-    for (const [socket, client] of this.#clients) this.#serve(socket, () => this.#greet(socket, client));
   };
 
   /** The sender gets its own presence back, because a provider leaves a server that is silent. */
@@ -98,6 +106,7 @@ export class ServedDocument {
   }
 
   #greet(socket: GatewaySocket, client: Client): void {
+    client.isGreeted = true;
     // The presence names the author of the edits, and is lost if the application awaited something before `connect`.
     send(socket, Uint8Array.of(QUERY_AWARENESS));
     send(socket, syncMessage(messageYjsSyncStep1, Y.encodeStateVector(this.#doc)));
@@ -131,11 +140,11 @@ export class ServedDocument {
   #sync(socket: GatewaySocket, client: Client, step: number, payload: Uint8Array): void {
     if (step === messageYjsSyncStep1) {
       client.stateVector = payload;
-      if (this.#isLoaded) this.#sendDocument(socket, client);
+      if (client.isGreeted) this.#sendDocument(socket, client);
       return;
     }
     // Earlier edits need no queue: the client's answer to the greeting has them.
-    if (!this.#isLoaded) return;
+    if (!client.isGreeted) return;
     // The client's step 1 is lost if the application awaited something before it called `connect`.
     if (step === messageYjsSyncStep2 && !client.hasDocument) {
       if (this.#room.isRemovedCopy(Y.encodeStateVectorFromUpdate(payload))) return this.disconnect(socket, REMOVED);

@@ -32,6 +32,12 @@ const PAUSE_MAX_MS = 5000;
 /** While `offline`, the remote keeps trying, and edits stay in the document until it succeeds. */
 export type YjsStatus = "connecting" | "online" | "offline" | "closed";
 
+/**
+ * @internal Writes an update ahead of the edits, and returns the reply's context, or nothing after a refusal. With the
+ * context of a read that has `found` the key, it does not create the key.
+ */
+export type StoreAhead = (update: Uint8Array, found: Uint8Array | undefined) => Promise<Uint8Array | undefined>;
+
 export interface YjsRemoteOptions {
   /**
    * Gets each error that retrying will not cure. If the cluster refused edits, they stay in the document, and are sent
@@ -58,11 +64,10 @@ export interface YjsRemoteOptions {
   onRemoved?: () => void;
   /** @internal Runs before the document gets a state of the key, which has these clients. */
   beforeApply?: (clients: number[], context: Uint8Array | undefined) => Promise<void>;
-  /**
-   * @internal Runs before the first write of edits, and again until it succeeds. `store` writes an update ahead of
-   * them, and returns the reply's context, or nothing after a refusal. The result is like that of `isRemoved`.
-   */
-  beforeFirstSave?: (store: (update: Uint8Array) => Promise<Uint8Array | undefined>) => Promise<boolean>;
+  /** @internal Runs before the first write of edits, until it succeeds. The result is like that of `isRemoved`. */
+  beforeFirstSave?: (store: StoreAhead) => Promise<boolean>;
+  /** @internal Gets clients that a write has stored without fallback replicas. */
+  onReplicated?: (clients: number[]) => void;
 }
 
 export interface YjsWaitOptions {
@@ -325,10 +330,11 @@ export class YjsRemote {
     this.#mayBeRemoved = !clients.every(hasClient);
     if (!this.#mayBeRemoved) return;
     this.#mayBeRemoved = await isRemoved(clients, context);
-    if (this.#mayBeRemoved) this.#closeAsRemoved();
+    if (this.#mayBeRemoved) this.closeAsRemoved();
   }
 
-  #closeAsRemoved(): void {
+  /** @internal Closes without saving, and calls `onRemoved`. */
+  closeAsRemoved(): void {
     if (this.#end) return;
     const { onRemoved } = this.#options;
     this.#isRemoved = true;
@@ -440,7 +446,7 @@ export class YjsRemote {
   async #sendMissing(): Promise<void> {
     if (this.status === "offline") await this.#failIfRemoved();
     if (this.#beforeFirstSave && this.#hasMissingEdits()) {
-      if (await this.#beforeFirstSave((update) => this.#storeAhead(update))) this.#closeAsRemoved();
+      if (await this.#beforeFirstSave((update, found) => this.#storeAhead(update, found))) this.closeAsRemoved();
       if (this.#end) throw this.#end;
       this.#beforeFirstSave = undefined;
     }
@@ -469,9 +475,9 @@ export class YjsRemote {
   }
 
   /** Writes an update without the document's other edits. */
-  async #storeAhead(update: Uint8Array): Promise<Uint8Array | undefined> {
+  async #storeAhead(update: Uint8Array, found: Uint8Array | undefined): Promise<Uint8Array | undefined> {
     try {
-      return await this.#writeOne(update, await this.#failIfRemoved());
+      return await this.#writeOne(update, (await this.#failIfRemoved()) ?? found);
     } catch (error) {
       if (isReadLost(error)) throw new Unavailable("the Yjs document is missing", false);
       ignoreRefusal(error);
@@ -530,6 +536,8 @@ export class YjsRemote {
     this.#written = new Stored();
     this.#written.add(written);
     this.#uncertain = undefined;
+    // An operation with a read's context replicates all that was read.
+    const read = context === this.#seen?.context && update.length <= OPERATION_BYTES_MAX ? this.#seen : undefined;
     let reply: Written;
     try {
       reply = await this.#request(update, context);
@@ -539,6 +547,7 @@ export class YjsRemote {
     }
     this.#stored.bytes += growthOf(this.#stored.missing(written));
     this.#stored.add(written);
+    if (read && reply.acks?.sloppy === false) this.#options.onReplicated?.(read.clients);
     if (!this.#seen) this.#recordSeen(reply.context);
     return reply.context;
   }

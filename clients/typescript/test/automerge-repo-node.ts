@@ -4,6 +4,7 @@ import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
 import type { GatewayOptions } from "../src/gateway.js";
+import { DescribeBackupReply } from "../src/generated/merganser/v1/backups.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, found, scripted, written } from "./node.js";
@@ -37,14 +38,19 @@ export class AutomergeNode {
   readonly #events = new EventEmitter().setMaxListeners(0);
   readonly #versions: Record<string, number> = { documents: 0, relay: 0 };
 
+  get #isEmpty(): boolean {
+    return !this.doc || Automerge.getHeads(this.doc).length === 0;
+  }
+
   async connect(t: TestContext): Promise<GatewayOptions> {
     const db = await scripted(
       t,
       {
         describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: "lww" } } }),
+        describeBackup: () => DescribeBackupReply.create({ keyspaces: [{}] }),
         watch: (request) => this.#watch(request),
         query: ({ path, atLeast }) => {
-          if (atLeast.length > 0 && !this.doc && this.contextFailure) return this.contextFailure;
+          if (atLeast.length > 0 && this.#isEmpty && this.contextFailure) return this.contextFailure;
           if (atLeast.length > 0 && this.isCollected) return failure({ stale: {} });
           if (!this.isReadable) return this.#fail();
           return { ...this.#query(String(path)), context: Buffer.from(this.doc ? "read" : ""), heedsAtLeast: true };

@@ -11,6 +11,8 @@ import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websoc
 import { WebSocket, WebSocketServer } from "ws";
 import { readChanges } from "../src/automerge-chunks.js";
 import { AutomergeRepoAdapter, type AutomergeRepoConnectOptions } from "../src/automerge-repo.js";
+import { Replica } from "../src/automerge-repo-replica.js";
+import { Gateway } from "../src/gateway.js";
 import { InvalidValue } from "../src/index.js";
 import { AutomergeNode, type Fields } from "./automerge-repo-node.js";
 import { failure } from "./node.js";
@@ -336,6 +338,30 @@ for (const isCollected of [false, true]) {
     assert.deepEqual([messages[0]?.merganser, node.doc.tea], ["deleted", undefined]);
   });
 }
+
+test("an anchor that follows a truncation is no restore", async (t) => {
+  const node = nodeWithDocument();
+  const handle = await (await (await serve(t, node)).connect()).repo.find<Fields>(DOCUMENT);
+  const messages = messagesOf(handle);
+  await until(() => acknowledged(handle).length > 0);
+  node.doc = Automerge.init();
+  node.contextFailure = INVALID_CONTEXT;
+  handle.change((doc) => (doc.late = 1));
+  await until(() => messages.length > 0 || node.doc?.tea);
+  assert.deepEqual([messages[0]?.merganser, node.doc.tea], ["deleted", undefined]);
+});
+
+test("an anchor does not create a key again that its gateway has found", async (t) => {
+  const node = new AutomergeNode();
+  const gateway = new Gateway(await node.connect(t));
+  const replica = new Replica(gateway, gateway.documents, DOCUMENT, { onChanges() {}, onAcknowledged() {} });
+  const status = await replica.pull();
+  node.records.beforeScan = () => (node.doc = Automerge.from({ tea: 1 }));
+  node.records.afterPut = () => (node.doc = node.records.beforeScan = node.records.afterPut = undefined);
+  await assert.rejects(replica.offer([], status), /deleted/);
+  await replica.close();
+  assert.equal(node.doc, undefined);
+});
 
 test("an anchor is not recorded as history, which an earlier release would take for a delete", async (t) => {
   const node = new AutomergeNode();

@@ -228,6 +228,36 @@ test("a backup with the marks of only one record is no delete", async (t) => {
   assert.ok(!(await open()).isDeletedCopy(copy));
 });
 
+for (const knowsDelete of [false, true]) {
+  test(`a restore undoes a delete in an unmerged record that ${knowsDelete ? "has" : "lacks"} it`, async (t) => {
+    const { node, key, open } = await start(t, [ADA]);
+    key.ids = [];
+    await open();
+    const marks = knowsDelete ? { generation: 1, deleted: [[BEN]] } : { live: [[BEN]] };
+    node.records.entries.set("late", Buffer.from(JSON.stringify({ ...marks, context: context.toString("base64") })));
+    Object.assign(key, { ids: [ADA], contextError: REPLACED });
+    assert.ok(!(await open()).isDeletedCopy([ADA, BEN]));
+  });
+}
+
+test("a restore of a deleted document deletes its successor", async (t) => {
+  const { key, open } = await start(t, [ADA]);
+  key.ids = [EVE];
+  await open();
+  Object.assign(key, { ids: [ADA], contextError: REPLACED });
+  const later = await open();
+  assert.deepEqual([later.isDeletedCopy([ADA]), later.isDeletedCopy([EVE])], [false, true]);
+});
+
+test("with sloppy quorums, an open room needs no record, and waits for no primary", async (t) => {
+  const { node, key, room } = await start(t, [ADA], { strict: false });
+  node.records.entries.clear();
+  Object.assign(key, { ids: [], contextError: STALE, isReplicaDown: true });
+  assert.ok(!(await room.check({ ids: [ADA, BEN], context })));
+  key.isReplicaDown = false;
+  assert.ok(await room.check({ ids: [ADA, BEN], context }));
+});
+
 test("a record outlasts an unresolved read that lacks its marks", async (t) => {
   const { key, open } = await createTwice(t);
   Object.assign(key, { ids: [ANCHOR], unresolved: "quarantined" });

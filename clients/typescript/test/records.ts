@@ -11,6 +11,8 @@ export function isRecordKey(key: Buffer): boolean {
 
 export class Records {
   entries = new Map<string, Buffer>();
+  /** Runs before each scan. */
+  beforeScan: (() => void) | undefined;
   /** Runs after each put. */
   afterPut: (() => void) | undefined;
   /** Whether writes have no effect, as if they were still on their way. */
@@ -29,6 +31,7 @@ export class Records {
   }
 
   scan({ key }: wire.ScanRequest): object {
+    this.beforeScan?.();
     if (!this.hasQuorum) return NO_QUORUM;
     const items = [...this.entries].map(([name, value]) => ({
       key,

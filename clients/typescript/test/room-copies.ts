@@ -183,6 +183,73 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     assert.equal(node.text, "aa");
   });
 
+  test("a client that joins after a delete gets a new document", async (t) => {
+    const [node, old, fresh] = [nodeWithText("old"), new Y.Doc(), new Y.Doc()];
+    const gateway = await start(t, node, []);
+    const reader = gateway.open(old);
+    assert.ok(!(await isRefused(reader)));
+    node.state = undefined;
+    fresh.getText().insert(0, "new");
+    assert.ok(!(await isRefused(gateway.open(fresh))));
+    assert.equal(fresh.getText().toJSON(), "new");
+    await until(() => reader.isRemoved() && node.text === "new");
+  });
+
+  test("a client joins an open room although reads fail", async (t) => {
+    const [node, doc] = [nodeWithText("old"), new Y.Doc()];
+    const gateway = await start(t, node, []);
+    assert.ok(!(await isRefused(gateway.open(new Y.Doc()))));
+    node.readFailure = DOWN;
+    assert.ok(!(await isRefused(gateway.open(doc))));
+    node.readFailure = undefined;
+    assert.deepEqual([doc.getText().toJSON(), node.errors], ["old", []]);
+  });
+
+  test("an anchor does not create a key again that its gateway has found", async (t) => {
+    const [node, doc, update] = [new RoomNode(), new Y.Doc(), updateWith("old")];
+    const tab = (await start(t, node, [])).open(doc);
+    assert.ok(!(await isRefused(tab)));
+    // Another gateway has saved the edit, which the watch has not reported.
+    node.state = Buffer.from(update);
+    node.beforeSave = () => (node.state = undefined);
+    Y.applyUpdate(doc, update);
+    await until(() => tab.isRemoved());
+    assert.equal(node.state, undefined);
+  });
+
+  for (const restoredFrom of ["", "backup"]) {
+    test(`a template ${restoredFrom ? "from a backup is a" : "after a truncation is no"} restore`, async (t) => {
+      const [node, template] = [new RoomNode(), Buffer.from(updateWith("!"))];
+      const doc = docWith(updateWith("old"));
+      node.store(template);
+      const tab = (await start(t, node, [template])).open(doc);
+      await until(() => node.text.includes("old"));
+      node.restoredFrom = restoredFrom;
+      node.replace(template);
+      node.store(template);
+      await until(() => tab.isRemoved() || node.text !== "!");
+      assert.equal(node.text === "!", !restoredFrom);
+      const later = await start(t, node, [template]);
+      assert.equal(await isRefused(later.open(docWith(Y.encodeStateAsUpdate(doc)))), !restoredFrom);
+      assert.ok(!(await isRefused(later.open(docWith(template)))));
+    });
+  }
+
+  test("with sloppy quorums, a save on primaries shows a collected delete without a record", async (t) => {
+    const [node, doc] = [nodeWithText("a"), docWith(updateWith("a"))];
+    node.isSloppy = true;
+    const tab = (await start(t, node, [])).open(doc);
+    for (const text of ["aa", "aaa"]) {
+      await until(() => node.text === text);
+      doc.getText().insert(0, "a");
+    }
+    assert.equal(node.records.entries.size, 0);
+    node.isCollected = true;
+    node.store(undefined);
+    await until(() => tab.isRemoved() || node.state);
+    assert.equal(node.state, undefined);
+  });
+
   test("a document gets one anchor", async (t) => {
     const node = new RoomNode();
     for (const length of [1, 2]) {

@@ -6,6 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import * as Y from "yjs";
 import type { GatewayOptions } from "../src/gateway.js";
+import { DescribeBackupReply } from "../src/generated/merganser/v1/backups.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, holding, scripted, written } from "./node.js";
@@ -41,6 +42,9 @@ export class RoomNode {
   refusals = 0;
   /** Answers a save with an outdated context. */
   refuseContext = (): object => INVALID_CONTEXT;
+  restoredFrom = "";
+  /** Whether gateways allow sloppy quorums, and the queries that find the document count a fallback replica. */
+  isSloppy = false;
   deletes = 0;
   relayPolicy = "lww";
   readFailure: object | undefined;
@@ -63,7 +67,7 @@ export class RoomNode {
 
   store(state: Buffer | undefined): object {
     this.state = state;
-    return { ...this.#changed("documents"), context: this.#context };
+    return { ...this.#changed("documents"), context: this.#context, acks: wire.Acks.create() };
   }
 
   /** Truncates or restores the keyspace, which invalidates all contexts. Watches do not learn of it yet. */
@@ -76,6 +80,7 @@ export class RoomNode {
     const gateway = this.#gateways++;
     const db = await scripted(t, {
       describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: this.relayPolicy } } }),
+      describeBackup: () => DescribeBackupReply.create({ keyspaces: [{ restoredFrom: this.restoredFrom }] }),
       watch: (request) => this.#watch(request),
       query: (request) => this.#failRead() ?? this.#query(request),
       apply: ({ op, context, unlessRemoved }) => {
@@ -117,13 +122,18 @@ export class RoomNode {
       },
     });
     const onError = (error: Error) => this.errors.push(error);
-    return { documents: db.keyspace("documents"), relay: db.keyspace("relay"), onError };
+    return {
+      documents: db.keyspace("documents").with(this.isSloppy ? { strict: false } : {}),
+      relay: db.keyspace("relay"),
+      onError,
+    };
   }
 
   #query({ path, atLeast }: wire.QueryRequest): object {
     if (atLeast.some((context) => !context.equals(this.#context))) return INVALID_CONTEXT;
     if (atLeast.length > 0 && this.isCollected) return failure({ stale: {} });
-    return this.state ? { ...answer(plugin.query(this.state, String(path))), context: this.#context } : missing();
+    const acks = wire.Acks.create({ sloppy: this.isSloppy });
+    return this.state ? { ...answer(plugin.query(this.state, String(path))), context: this.#context, acks } : missing();
   }
 
   #failRead(): object | undefined {

@@ -67,7 +67,7 @@ test("a bad message disconnects only its sender, and closing saves", async (t) =
   await until(() => eve.codes.includes(4413));
   for (const bytes of [[], [0, 2, 3, 9, 9, 9], [1, 2, 5, 5]]) {
     const socket = new WebSocket(`${url}/note`);
-    await once(socket, "open");
+    await once(socket, "message");
     socket.send(Buffer.from(bytes));
     assert.equal((await once(socket, "close"))[0], 4400);
   }
