@@ -94,7 +94,7 @@ pub enum Exemption {
     ResolutionRacedDelete,
     /// documents.md, "Resent edits": an edit was stored again, under another request id or without the mark of a retry.
     EditResent,
-    /// merging-at-write.md: clients have used two copies of an edit, so it takes the place of either.
+    /// retries.md, "Limits": clients have used two copies of an edit, so it takes the place of either.
     StoredTwice,
     /// documents.md, "Which edit wins, and who is told": no node has the value from which a concurrent put was made.
     StepNotKept,

@@ -21,6 +21,7 @@ impl Deleted {
     /// Returns `None` if nothing may be skipped. `pasts` are those of the state's values and hidden versions.
     pub(super) fn of(state: &Siblings, pasts: &[Past]) -> Option<Deleted> {
         let values = &pasts[..state.values().count()];
+        let joined = DotSet::union(values.iter().map(|past| &past.ancestors()[0].lineage.dots));
         let mut deletes = Vec::new();
         for (dot, version) in state.iter().filter(|(_, version)| version.content.value().is_none()) {
             deletes.push(Lineage::of_version(*dot, version));
@@ -30,17 +31,24 @@ impl Deleted {
                 deletes.push(kept.lineage.clone());
             }
         }
+        // An attempt that an editor's value follows is hidden only if a delete has seen another.
+        for hidden in &pasts[values.len()..] {
+            let attempt = &hidden.ancestors()[0].lineage;
+            let is_followed = |value: &Past| {
+                matches!(value.ancestors()[0].lineage.era, Some(Era::Submitted { merge, .. })
+                    if attempt.dots.contains(merge) && !joined.contains(merge))
+            };
+            if values.iter().any(is_followed) {
+                deletes.push(attempt.clone());
+            }
+        }
         if deletes.is_empty()
             || !awaited_merges(state).is_empty()
             || values.iter().any(|past| may_undo_delete(past, pasts))
         {
             return None;
         }
-        Some(Deleted {
-            writes: DotSet::union(deletes.iter().map(|delete| &delete.dots)),
-            deletes,
-            joined: DotSet::union(values.iter().map(|past| &past.ancestors()[0].lineage.dots)),
-        })
+        Some(Deleted { writes: DotSet::union(deletes.iter().map(|delete| &delete.dots)), deletes, joined })
     }
 
     pub(super) fn is_delete(&self, lineage: &Lineage) -> bool {

@@ -9,6 +9,7 @@ mod deleted;
 mod kept;
 mod replay;
 mod resends;
+mod retries;
 mod runs;
 mod steps;
 mod trunk;

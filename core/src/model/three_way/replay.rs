@@ -43,10 +43,16 @@ fn restore_plan(pasts: &mut [Past], plan: Plan) -> Option<Base> {
     let mut siblings = vec![restore(pasts, plan.start)?];
     let mut bases = Vec::new();
     let is_guess = plan.is_guess();
-    for Step { before, after, .. } in plan.steps {
+    let mut latest = siblings[0].stamp;
+    for Step { before, after, is_earlier, .. } in plan.steps {
         let base = restore_base(pasts, before)?;
         let mut after = restore(pasts, after)?;
-        after.stamp = after.stamp.max(siblings.last()?.stamp.next());
+        if is_earlier {
+            after.stamp.millis = after.stamp.millis.min(latest.millis.saturating_sub(1));
+        } else {
+            after.stamp = after.stamp.max(latest.next());
+            latest = after.stamp;
+        }
         bases.push(base);
         siblings.push(after);
     }

@@ -64,6 +64,11 @@ impl Resends {
         self.repeated_in(base, left, right).next().is_some()
     }
 
+    /// Returns the copies of each edit.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &[Dot]> {
+        self.0.iter().map(Vec::as_slice)
+    }
+
     /// Returns whether a value has a copy of this write's edit.
     pub(super) fn has_copy(&self, value: &Lineage, write: Dot) -> bool {
         self.0.iter().any(|copies| copies.contains(&write) && has_any(value, copies))

@@ -13,7 +13,7 @@
 use super::deleted::Deleted;
 use super::kept::Kept;
 use super::trunk::Replay;
-use super::{Place, Resends, winners_can_differ};
+use super::{Place, Resends, retries, winners_can_differ};
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::version::{Past, Siblings};
@@ -29,11 +29,13 @@ const EXACT_TRUNKS_MAX: usize = 16;
 pub(super) struct Plan {
     pub(super) start: Place,
     pub(super) steps: Vec<Step>,
+    /// Whether an attempt takes the place of a retry that had seen more writes, and so may have made another change.
+    pub(super) displaces_retry: bool,
 }
 
 impl Plan {
     pub(super) fn is_guess(&self) -> bool {
-        self.steps.iter().any(|step| step.is_guess)
+        self.displaces_retry || self.steps.iter().any(|step| step.is_guess)
     }
 }
 
@@ -43,6 +45,8 @@ pub(super) struct Step {
     pub(super) after: Place,
     /// Whether the two may also differ in something that none of the writes has changed.
     pub(super) is_guess: bool,
+    /// Whether the writes count as earlier than the result so far (see `retries`).
+    pub(super) is_earlier: bool,
 }
 
 /// The value from which a step starts.
@@ -144,6 +148,9 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> 
             plans = search(&kept, Rules { deleted: deleted.as_ref(), ..rules }, &accepted, &trunks);
         }
         if !plans.is_empty() {
+            for plan in plans.iter_mut().filter(|_| !mutant!(mutant, ReplaysFirstAttempt)) {
+                retries::mark_late_steps(plan, &kept, &attempts);
+            }
             return plans;
         }
     }

@@ -54,7 +54,7 @@ impl<'a> Replay<'a> {
             let before = self.lineage.clone();
             unjoined.retain(|version| !self.join(*version));
             if unjoined.is_empty() {
-                return Some(Plan { start: self.start, steps: self.steps });
+                return Some(Plan { start: self.start, steps: self.steps, displaces_retry: false });
             }
             if self.lineage != before {
                 continue;
@@ -211,7 +211,7 @@ impl<'a> Replay<'a> {
             let mut merges_left = MERGES_MAX;
             let before = self.kept.merge_of(&common, self.rules.resends, &mut merges_left)?;
             // The client may instead have read a join, and not have sent it as its base.
-            Step { before, after, is_guess: true }
+            Step { before, after, is_guess: true, is_earlier: false }
         } else {
             let is_inexact = needs_base || (!is_one_edit && self.spans_join(version, before, after, &added));
             if is_lost || (is_inexact && accepts != Accepts::Joins) {
@@ -222,7 +222,7 @@ impl<'a> Replay<'a> {
                 && !common.follows_merge()
                 && before.is_some_and(|before| before.0 != after.0 && self.kept.at(before).has_value);
             let before = before.map_or(Before::Nothing, Before::Kept);
-            Step { before, after, is_guess: is_inexact || starts_at_other_join }
+            Step { before, after, is_guess: is_inexact || starts_at_other_join, is_earlier: false }
         };
         if accepts == Accepts::Runs
             && !is_duplicate

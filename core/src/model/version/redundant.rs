@@ -146,13 +146,23 @@ impl<'a> Candidate<'a> {
         // The others need not be comparable with each other, as when one of them follows a merge that is missing.
         let theirs = DotSet::union(others.iter().map(|other| &other.lineage.dots));
         let has_era = rest.era.is_none() || others.iter().any(|other| other.lineage.era == rest.era);
-        // An editor's value needs the very attempt that it follows.
+        // An editor's value needs the very attempt that it follows, unless that was deleted.
         let is_needed = others.iter().any(|other| {
             !other.version.is_delete()
                 && other.lineage.starts_within(&self.lineage.dots)
                 && !other.lineage.starts_within(&theirs)
         });
-        has_era && rest.dots.within(&theirs) && !is_needed
+        has_era && rest.dots.within(&theirs) && (!is_needed || self.is_deleted(state, &others))
+    }
+
+    /// Returns whether a delete has seen an attempt of the version's request.
+    fn is_deleted(&self, state: &Siblings, others: &[&Candidate]) -> bool {
+        let Some(mark) = self.version.request else { return false };
+        let deletes = Vec::from_iter(others.iter().copied().filter(|other| other.version.is_delete()));
+        state.has_attempt_in(&deletes, mark)
+            || state
+                .requests()
+                .any(|write| write.kind == WriteKind::Deleted && write.mark.request() == mark.request())
     }
 }
 

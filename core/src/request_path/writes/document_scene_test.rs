@@ -41,6 +41,7 @@ fn merge(base: Base, left: &PluginSibling, right: &PluginSibling) -> Result<Plug
         Base::None => Bytes::new(),
         _ => return Ok(PluginAnswer::Unresolved("lost".into())),
     };
+    let (left, right) = if left.stamp > right.stamp { (right, left) } else { (left, right) };
     let (left, right) = (left.content.as_ref().unwrap(), right.content.as_ref().unwrap());
     let (before, other, after) = (fields(&base), fields(left), fields(right));
     let mut changes = Vec::new();

@@ -25,7 +25,7 @@ fn choose_different_titles(scene: &mut Scene, order @ [x, ..]: [usize; 3]) {
     scene.update(x, "title=new");
 }
 
-fn is_guess(scene: &mut Scene, node: usize, level: Level) -> bool {
+pub(super) fn is_guess(scene: &mut Scene, node: usize, level: Level) -> bool {
     let resolution = scene.cluster.get(node, level).resolution;
     let Resolution::Resolved { report: Some(report), .. } = &resolution else { panic!("{resolution:?}") };
     report.is_unknown

@@ -32,6 +32,8 @@ mod issue;
 mod joins_test;
 #[cfg(test)]
 mod lattice_test;
+#[cfg(test)]
+mod long_runs_test;
 mod mutants;
 #[cfg(test)]
 mod partitions_test;
