@@ -6,9 +6,6 @@ use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, SKEW_MS_M
 use crate::runtime::draft::Issued;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The identity of every update, whose attempts can have different values. It is stored in marks and edit ids.
-const UPDATE_IDENTITY: u64 = 6;
-
 /// What identifies a client's write, and what its client knows of earlier attempts.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt {
@@ -42,7 +39,7 @@ impl Attempt {
         Attempt {
             id,
             fingerprint,
-            identity: if is_update { UPDATE_IDENTITY } else { fingerprint },
+            identity: if is_update { RequestMark::UPDATE_IDENTITY } else { fingerprint },
             may_be_retry: request.may_be_retry || retry_of_ms_ago.is_some(),
             retry_of_ms_ago,
         }

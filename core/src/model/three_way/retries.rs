@@ -13,6 +13,7 @@ use crate::model::version::{DotSet, Lineage};
 /// Marks the steps that come after an attempt, although its retry had seen them.
 pub(super) fn mark_late_steps(plan: &mut Plan, kept: &Kept, attempts: &Resends) {
     let start = &kept.at(plan.start).lineage;
+    let mut reruns = Vec::new();
     for copies in attempts.iter() {
         let Some((retry, seen_by_retry)) = last_copy(kept, copies) else { continue };
         let has_copy = |value: &Lineage| copies.iter().any(|dot| value.dots.contains(*dot));
@@ -22,6 +23,9 @@ pub(super) fn mark_late_steps(plan: &mut Plan, kept: &Kept, attempts: &Resends) 
         };
         if applied.dots.contains(retry) {
             continue;
+        }
+        if !kept.requests.iter().any(|write| copies.contains(&write.dot) && !write.mark.is_of_update()) {
+            reruns.push(retry);
         }
         let unseen = seen_by_retry.dots.minus(&applied.dots);
         let adds_unseen = |writes: &DotSet| !writes.intersection(&unseen).is_empty();
@@ -34,6 +38,10 @@ pub(super) fn mark_late_steps(plan: &mut Plan, kept: &Kept, attempts: &Resends) 
                 _ => adds_unseen(&after.dots),
             };
         }
+    }
+    // The first attempt of an update may have stored another value than its rerun, and must not beat a write after that.
+    for step in &mut plan.steps {
+        step.is_earlier &= !reruns.iter().any(|rerun| kept.at(step.after).lineage.dots.contains(*rerun));
     }
 }
 

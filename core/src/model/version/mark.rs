@@ -27,6 +27,9 @@ const RANK_TAG: u32 = 0xa77e9;
 pub struct RequestMark(pub [u8; 16]);
 
 impl RequestMark {
+    /// The fingerprint of every update, whose attempts can have different values. It is stored in marks and edit ids.
+    pub(crate) const UPDATE_IDENTITY: u64 = 6;
+
     /// Returns the mark of the request with this id and fingerprint.
     pub fn new(id: RequestId, fingerprint: u64) -> RequestMark {
         let mut mark = xxh3_128(&id.0).to_be_bytes();
@@ -58,6 +61,10 @@ impl RequestMark {
     pub fn rank(&self) -> Option<u32> {
         let field = (u128::from_be_bytes(self.0) >> u32::BITS) as u32;
         (field >> RANK_BITS == RANK_TAG).then_some(field & RANK_MAX)
+    }
+
+    pub(crate) fn is_of_update(&self) -> bool {
+        self.0[FINGERPRINT_AT..] == (Self::UPDATE_IDENTITY as u32).to_be_bytes()
     }
 
     /// Returns the part that depends only on the request id.

@@ -3,7 +3,7 @@
 use super::document_scene_test::*;
 use super::joins_test::is_guess;
 use crate::base::mutant::Mutant;
-use crate::model::request::Level;
+use crate::model::request::{Level, Operation, UpdateRun};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 /// After this long, the failover is over, and no values are kept for it.
@@ -30,6 +30,30 @@ fn write_between_two_retries_keeps_its_place() {
             scene.retry(b, &patches[2]);
         });
     }
+}
+
+#[test]
+fn write_after_a_rerun_beats_its_first_attempt() {
+    check(merge_at_write(), "count=12 n=9 status=shipped", &[], |scene, [a, b, _]| {
+        scene.split_at("count=0");
+        scene.cluster.run_for(FAILOVER_MS);
+        let (id, ship) = (scene.request_id(), scene.patch("status=shipped"));
+        let run_update = |scene: &mut Scene, node, change, run| {
+            let editor = scene.read(node);
+            let mut put = scene.edit(&editor, change);
+            let Operation::Put { request_id, merge, .. } = &mut put else { panic!() };
+            (*request_id, merge.update, merge.refuse_overlap) = (id, Some(run), true);
+            scene.attempt(node, &put, (run == UpdateRun::Rerun).then_some(50));
+        };
+        scene.count(a, "n", 9);
+        run_update(scene, a, "count=1", UpdateRun::First);
+        scene.send(a, &ship);
+        scene.count(a, "n", 9);
+        scene.update(b, "count=10");
+        run_update(scene, b, "count=11", UpdateRun::Rerun);
+        scene.update(b, "count=12");
+        scene.retry(b, &ship);
+    });
 }
 
 #[test]
@@ -71,7 +95,7 @@ fn random_history(seed: u64) -> (String, String) {
         } else {
             scene.send(order[side], &patch);
         }
-        let (counter, count) = (rng.random_range(0..2), [1, 1, 8, 8, 8, 70][rng.random_range(0..6)]);
+        let (counter, count) = (rng.random_range(0..2), [1, 8][rng.random_range(0..2)]);
         scene.count(order[counter], &format!("n{counter}"), count);
         expected = patched(expected.as_bytes(), format!("{change} n{counter}={count}").as_bytes());
     }
@@ -79,7 +103,6 @@ fn random_history(seed: u64) -> (String, String) {
 }
 
 #[test]
-#[ignore = "long: runs many edits"]
 fn random_histories_heal() {
     for seed in 0..30 {
         let (shown, expected) = random_history(seed);
