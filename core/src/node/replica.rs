@@ -19,7 +19,7 @@ use crate::request_path::atomic::Proposer;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::replica::{Action, Completion, Neighbours, Replica};
 use crate::request_path::writes::{DotIssuer, Writes};
-use crate::runtime::draft::{Applied, Applying, Draft, OperationStep};
+use crate::runtime::draft::{Applied, Applying, Draft, OperationStep, SentDraft};
 use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::{AntiEntropy, TreeWrite};
 use crate::services::change_log::ChangeLogs;
@@ -194,7 +194,7 @@ impl Neighbours for ReplicaNeighbours<'_> {
         })
     }
 
-    fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>) {
+    fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> SentDraft {
         self.enter_writes(|component, issuer| component.replicate(ctx, &issuer.cluster_view(), draft, record))
     }
 

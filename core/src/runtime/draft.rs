@@ -9,7 +9,7 @@
 //! `replica` keeps a draft for each key with work in progress, and orders that work. It lends the draft to
 //! `writes`, which applies the writes that this node coordinates.
 
-use crate::base::id::{Dot, Millis, OpId};
+use crate::base::id::{Dot, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::Primaries;
 use crate::model::plugin::PluginCall;
@@ -68,6 +68,16 @@ pub(crate) enum Destination {
     Object,
     /// In hints for the key's primaries, because this node is a fallback replica.
     Hints(Primaries),
+}
+
+/// The result of sending a draft's writes to the other replicas.
+pub(crate) struct SentDraft {
+    /// The id under which to acknowledge the local copy.
+    pub(crate) replication: OpId,
+    /// The primaries that need a local marker.
+    pub(crate) markers: Vec<NodeId>,
+    /// Whether the whole state was sent, and not only blind writes.
+    pub(crate) is_whole: bool,
 }
 
 /// The in-memory state of a key that has work in progress.

@@ -16,17 +16,16 @@ impl Siblings {
         Some(Siblings::from_parts(seen, versions)?.with_done(done))
     }
 
-    /// Like [`Siblings::part`], for the part whose merge with `older` gives this state. There is none if a version or
-    /// the context was changed in another way than by writes and merges, for example by garbage collection.
+    /// Like [`Siblings::part`], for the part whose merge with `older` gives this state. There is none if a version of
+    /// `older` was replaced, or if it was changed otherwise, for example by garbage collection.
+    ///
+    /// The new writes must have seen nothing of `older`, because the part does not record it.
     pub(crate) fn added_to(&self, older: &Siblings) -> Option<Siblings> {
-        let mut seen = self.seen().minus(older.seen());
+        let seen = self.seen().minus(older.seen());
         if seen.is_empty() {
             return None;
         }
-        for (dot, _) in older.iter().filter(|(dot, _)| !self.is_live(*dot)) {
-            seen.join(&DotSet::only(*dot));
-        }
-        let part = self.part(seen)?.with_done(self.done().clone());
+        let part = self.part(seen)?;
         let mut merged = part.clone();
         let is_exact =
             merged.fold(older).is_empty() && merged.seen() == self.seen() && merged.iter().eq(self.iter());
@@ -74,17 +73,17 @@ mod tests {
     #[test]
     fn a_part_holds_only_what_a_write_changed() {
         let older = (1..=3).fold(Siblings::default(), |state, counter| written(&state, counter, &[]));
-        let newer = written(&older, 4, &[2]);
-        let mut part = newer.added_to(&older).expect("two of three siblings are unchanged");
+        let newer = written(&older, 4, &[]);
+        let mut part = newer.added_to(&older).expect("three siblings are unchanged");
         assert_eq!(part.iter().map(|(dot, _)| dot.counter).collect::<Vec<_>>(), [4]);
         assert_eq!(
             (1..=4).map(|n| part.seen().contains(dot(n))).collect::<Vec<_>>(),
-            [false, true, false, true]
+            [false, false, false, true]
         );
         assert_eq!(part.sync(&older), []);
         assert_eq!(part, newer);
 
-        assert_eq!(written(&older, 4, &[1, 2, 3]).added_to(&older), None, "nothing is left out");
+        assert_eq!(written(&older, 4, &[2]).added_to(&older), None, "a version is replaced");
         assert_eq!(older.added_to(&older), None);
         let mut pruned = newer.clone();
         assert!(pruned.drop_expired(Millis(u64::MAX / 2)));

@@ -24,6 +24,9 @@ pub(super) struct ActiveKey {
     /// The contribution of an `lww` key before and after its draft is merged into it, if its head is known.
     pub(super) merged_shares: Option<(Share, Share)>,
     /// The siblings of the local copy, as read or as of the last batch, if a write may leave some of them unchanged.
+    ///
+    /// A change that may have seen any of their dots clears this, and is logged whole. A part can outlive the record
+    /// beneath it, if that is damaged, and would then stand beside versions that its write had replaced.
     pub(super) stored: Option<Siblings>,
     pub(super) jobs: Jobs,
     /// Operations that wait for the plugin to be free.

@@ -65,15 +65,27 @@ fn a_new_sibling_is_logged_without_the_others() {
     work.take();
     cluster.wrote(1, Level::All, "ccc", Basis::Blind);
     assert_eq!(work.take(), Work { whole_reads: 3, sent_bytes: 2 * 3, logged_bytes: 3 * 3 });
-    // A write with a context is sent with all siblings.
+    // A write with a context is sent and logged with all siblings.
     cluster.wrote(2, Level::All, "ddd", Basis::Context(context));
-    assert_eq!(work.take(), Work { whole_reads: 3, sent_bytes: 2 * 9, logged_bytes: 3 * 3 });
+    assert_eq!(work.take(), Work { whole_reads: 3, sent_bytes: 2 * 9, logged_bytes: 3 * 9 });
 
     for node in 0..3 {
         let mut found = values(&cluster.get(node, Level::One));
         found.sort();
         assert_eq!(found, ["bbb", "ccc", "ddd"]);
     }
+}
+
+#[test]
+fn a_write_whose_context_replaces_nothing_is_logged_whole() {
+    let (mut cluster, work) = watched_cluster();
+    let context = cluster.wrote(0, Level::All, "aaa", Basis::Blind).context;
+    cluster.wrote(0, Level::All, "bbb", Basis::Context(context.clone()));
+    cluster.wrote(0, Level::All, "ccc", Basis::Blind);
+    work.take();
+    // If the older records were damaged, a part would not say that this write had seen "aaa".
+    cluster.wrote(1, Level::All, "ddd", Basis::Context(context));
+    assert_eq!(work.take().logged_bytes, 3 * 9);
 }
 
 #[test]

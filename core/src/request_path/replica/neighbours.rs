@@ -17,7 +17,7 @@ use crate::protocol::event::{Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::protocol::message::atomic::Phase;
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::draft::{Applied, Applying, Draft, OperationStep};
+use crate::runtime::draft::{Applied, Applying, Draft, OperationStep, SentDraft};
 use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::TreeWrite;
 use crate::services::handoff::Kept;
@@ -60,9 +60,8 @@ pub(crate) trait Neighbours {
         answer: PluginAnswer,
     ) -> OperationStep;
 
-    /// Sends a draft's unsent writes to the other replicas. Returns the replication's id, and the primaries
-    /// that need a marker.
-    fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>);
+    /// Sends a draft's unsent writes to the other replicas.
+    fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> SentDraft;
 
     /// Sends a state from another datacenter to the other replicas in this one. Returns those that need a marker.
     fn pass_on(

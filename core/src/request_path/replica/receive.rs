@@ -249,6 +249,8 @@ impl ActiveKey {
                     }
                 }
                 self.draft.changed(record);
+                // A part would lose what the incoming writes had seen of the stored ones.
+                self.stored.take_if(|stored| !stored.seen().intersection(&incoming.seen()).is_empty());
             }
             ctx.dots_reused(reused, &self.name);
         }

@@ -70,12 +70,17 @@ impl Replica {
         {
             let mut markers = Vec::new();
             if !draft.unsent.is_empty() {
-                let replication;
-                (replication, markers) = components.replicate(ctx, draft, &record);
+                let sent = components.replicate(ctx, draft, &record);
+                markers = sent.markers;
+                if sent.is_whole {
+                    // These writes may have a context, which a part would lose.
+                    active.stored = None;
+                }
                 draft.unsent.clear();
-                active
-                    .completions
-                    .push(Completion::Own { replication, actor: components.membership().actor() });
+                active.completions.push(Completion::Own {
+                    replication: sent.replication,
+                    actor: components.membership().actor(),
+                });
             }
             if draft.is_dirty() {
                 if active.share.is_none() && draft.destination == Destination::Object {

@@ -24,7 +24,7 @@ use crate::model::version::{DotSet, KeyState, Siblings, codec};
 use crate::protocol::event::Record;
 use crate::protocol::message::Message;
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::draft::{Destination, Draft};
+use crate::runtime::draft::{Destination, Draft, SentDraft};
 use crate::runtime::step::{StepContext, Timer};
 use std::borrow::Cow;
 
@@ -42,15 +42,14 @@ pub(super) struct Replication {
 }
 
 impl Writes {
-    /// Sends a draft's state and unsent writes to the other primaries or their fallback replicas. Returns the
-    /// id under which to acknowledge the local copy, and the primaries that need a local marker.
+    /// Sends a draft's state and unsent writes to the other primaries or their fallback replicas.
     pub(crate) fn replicate(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         draft: &Draft,
         record: &Record,
-    ) -> (OpId, Vec<NodeId>) {
+    ) -> SentDraft {
         // A plan change may have made this fallback replica a holder since the dot was issued. Its hints do
         // not count as a primary's copy.
         let lacks_copy =
@@ -58,10 +57,11 @@ impl Writes {
         let part = self.blind_writes_alone(ctx, draft).map(|part| codec::record(&KeyState::Causal(part)));
         let record = part.as_ref().unwrap_or(record);
         let (op, markers) = self.send(ctx, cluster_view, (&draft.target, record), &draft.unsent, lacks_copy);
+        let is_whole = part.is_none();
         if draft.destination == Destination::Object {
-            return (op, markers);
+            return SentDraft { replication: op, markers, is_whole };
         }
-        (if lacks_copy { ctx.op() } else { op }, Vec::new())
+        SentDraft { replication: if lacks_copy { ctx.op() } else { op }, markers: Vec::new(), is_whole }
     }
 
     /// Returns a draft's unsent writes without the other siblings, if they are all new and blind. A write with a
