@@ -48,7 +48,13 @@ impl Replica {
                     self.on_validation_result(ctx, &mut active, &claim, epoch, answer)
                 }
                 Purpose::Join(claims, expires_at) => {
-                    self.on_join_result(ctx, &mut active, (&claims, expires_at), epoch, answer)
+                    let was_logged = active.draft.is_logged;
+                    self.on_join_result(ctx, &mut active, (&claims, expires_at), epoch, answer);
+                    // A join is logged for consumers that got the operands unjoined. During a rebuild, that would
+                    // repeat keys that were only copied, and the other replicas log their own joins.
+                    if components.membership().is_rebuilding() {
+                        active.draft.is_logged = was_logged;
+                    }
                 }
                 Purpose::Apply(applying) => {
                     match components.on_operation_result(ctx, &mut active.draft, &applying, epoch, answer) {

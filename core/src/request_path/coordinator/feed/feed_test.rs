@@ -6,6 +6,7 @@ use crate::base::ring::Slot;
 use crate::model::catalog::{Change, Policy, Settings};
 use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase};
+use crate::model::plugin::PluginCall;
 use crate::model::request::{
     BackupScope, Basis, Changes, ChangesReply, Level, Operation, Outcome, Presence, Problem, Request,
     ResetCause, Scan, Segment, Show, UnknownSlots,
@@ -14,7 +15,7 @@ use crate::model::storage_key;
 use crate::protocol::admin::{AdminReply, AdminRequest, When};
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
-use crate::scenario::{Cluster, values};
+use crate::scenario::{Cluster, MockReply, named, values};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -425,6 +426,20 @@ fn a_get_during_a_rebuild_repeats_no_change() {
         assert_eq!(values(&cluster.get(1, Level::One)), ["v"]);
         assert_eq!(consumer.follow(&mut cluster, 0), (vec![], 0), "{coordinator}");
     }
+}
+
+#[test]
+fn a_join_of_copied_operands_repeats_no_change() {
+    let mut cluster = with_feed(3, Settings::new(Policy::Lattice(named("join"))));
+    cluster.plugin_override = |call| matches!(call, PluginCall::Merge { .. }).then_some(MockReply::Hang);
+    for value in ["a", "b"] {
+        cluster.wrote(0, Level::All, value, Basis::Unsaid);
+    }
+    // The replicas still wait for their joins, so the new disk gets both operands.
+    cluster.plugin_override = |_| None;
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    rebuild(&mut cluster, &[1]);
+    assert_eq!(consumer.follow(&mut cluster, 0), (vec![], 0));
 }
 
 #[test]
