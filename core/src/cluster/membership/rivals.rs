@@ -129,7 +129,8 @@ impl Membership {
         let (heard_ms, local_ms) = (peer.detector.last_heard_ms()?, self.time.local_ms());
         let is_silent = peer.detector.state() == MemberState::Down
             || peer.detector.phi(local_ms, &self.timeout) >= self.timeout.phi_down;
-        let by_its_link = [peer.verified_boot_id, peer.linked_boot_id].contains(&Some(boot_info.boot_id));
+        // The handshake decides whose link it is, because late gossip can verify a process that has exited.
+        let by_its_link = peer.linked_boot_id.or(peer.verified_boot_id) == Some(boot_info.boot_id);
         let late = peer.link_changed_ms.saturating_add(RELAY_GRACE_PERIODS * self.timeout.period_ms);
         if is_silent || !(by_its_link || heard_ms > late) {
             return None;

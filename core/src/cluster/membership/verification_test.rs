@@ -92,6 +92,8 @@ fn a_second_process_of_a_name_is_let_in_once_the_first_has_ended_or_is_silent_an
     assert!(!may(&mut cluster));
     cluster.run_for(7_000);
     assert!(may(&mut cluster));
+    // `boot` makes no handshake, so its link would be taken for that of `SECOND`.
+    cluster.nodes[1].membership.peers.get_mut(&of).expect("a member").admitted_boot_id = None;
     cluster.boot(0);
     cluster.run_for(1_000);
     assert!(!may(&mut cluster));
@@ -100,6 +102,20 @@ fn a_second_process_of_a_name_is_let_in_once_the_first_has_ended_or_is_silent_an
     assert!(may(&mut cluster));
     cluster.boot(0);
     assert!(cluster.empty.is_empty() && cluster.stood_down.is_empty());
+}
+
+#[test]
+fn late_gossip_of_an_exited_process_does_not_keep_its_name() {
+    let mut cluster = Cluster::new(3);
+    cluster.run_for(1_000);
+    let from = cluster.id(0);
+    let news = vec![cluster.nodes[1].membership.entry(from).expect("it has gossiped").clone()];
+    cluster.crash(0, true);
+    assert!(cluster.nodes[1].may_link(from, SECOND, Protocol::NEWEST).is_ok());
+    cluster.queue.push_back((1, Event::Link { peer: from, up: true }));
+    cluster.queue.push_back((1, Event::Message { from, message: Message::Gossip(Gossip::News { news }) }));
+    cluster.run();
+    assert!(cluster.nodes[1].membership.rival_of(from, SECOND).is_none());
 }
 
 #[test]
