@@ -3,6 +3,7 @@
 import type * as hocuspocus from "@hocuspocus/server";
 import { IncomingMessage, isTransactionOrigin, MessageType } from "@hocuspocus/server";
 import { messageYjsSyncStep1 } from "y-protocols/sync";
+import * as Y from "yjs";
 import { wait } from "./abort.js";
 import { type Disconnect, EXPIRED, refusal, REFUSED, remainingMs, REMOVED, UNAVAILABLE } from "./disconnects.js";
 import { Closed, InvalidArgument, MerganserError } from "./errors.js";
@@ -132,7 +133,10 @@ export class MerganserExtension implements hocuspocus.Extension {
       this.#rooms.report(error, document.name);
       throw rejection(refusal(error));
     }
-    if (type === messageYjsSyncStep1 && room.isRemovedCopy(payload)) throw rejection(REMOVED);
+    if (type !== messageYjsSyncStep1 && connection.readOnly) return;
+    // A browser may load its offline copy at any time.
+    const stateVector = type === messageYjsSyncStep1 ? payload : Y.encodeStateVectorFromUpdate(payload);
+    if (room.isRemovedCopy(stateVector)) throw rejection(REMOVED);
   }
 
   /** A direct connection has no acknowledgements. Instead, its `disconnect` waits for this hook. */

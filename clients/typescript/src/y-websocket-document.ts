@@ -145,11 +145,10 @@ export class ServedDocument {
     }
     // Earlier edits need no queue: the client's answer to the greeting has them.
     if (!client.isGreeted) return;
+    // A browser may load its offline copy at any time.
+    if (this.#room.isRemovedCopy(Y.encodeStateVectorFromUpdate(payload))) return this.disconnect(socket, REMOVED);
     // The client's step 1 is lost if the application awaited something before it called `connect`.
-    if (step === messageYjsSyncStep2 && !client.hasDocument) {
-      if (this.#room.isRemovedCopy(Y.encodeStateVectorFromUpdate(payload))) return this.disconnect(socket, REMOVED);
-      this.#sendDocument(socket, client);
-    }
+    if (step === messageYjsSyncStep2 && !client.hasDocument) this.#sendDocument(socket, client);
     if (client.readOnly) return;
     this.#room.check(payload);
     Y.applyUpdate(this.#doc, payload, socket);
