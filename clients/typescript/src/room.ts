@@ -146,15 +146,15 @@ export class Room {
       return this.#closeIfRemoved().catch(() => {});
     });
     this.#lastJoinCheck = this.#nextJoinCheck;
-    return wait(JOIN_MS, undefined, this.#nextJoinCheck);
+    return wait(this.#remote.status === "offline" ? 0 : JOIN_MS, undefined, this.#nextJoinCheck);
   }
 
   async #closeIfRemoved(): Promise<void> {
     if (this.#end) return;
     const { ids } = await readClients(this.#gateway.documents, this.#name, { timeoutMs: JOIN_MS });
-    // A room that has not seen the key yet may hold edits that another gateway has saved.
+    // A room that has not seen the key yet may have missed a document and its delete, which only the record shows.
     const { seen } = this.#remote;
-    if (this.#end || holds(ids, seen?.ids ?? this.#clients())) return;
+    if (this.#end || (seen && holds(ids, seen.ids))) return;
     const isDeleted = await this.#identity.check(seen);
     if (isDeleted || (!seen && this.#identity.hasDeletedCopy(this.#clients()))) this.#remote.closeAsRemoved();
   }
@@ -166,7 +166,9 @@ export class Room {
 
   /** Returns whether a client with this state vector would bring a removed document back. */
   isRemovedCopy(stateVector: Uint8Array): boolean {
-    return this.#identity.isDeletedCopy(clientsOf(stateVector), this.#clients());
+    const ids = clientsOf(stateVector);
+    // Only a client's first edit has a state vector, so a keystroke costs no comparison.
+    return ids.length > 0 && this.#identity.isDeletedCopy(ids, this.#clients());
   }
 
   /** Learns a client's id from an awareness update. `Awareness` ignores the first one, unless a state was set. */

@@ -4,11 +4,14 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { WebSocket, WebSocketServer } from "ws";
+import { Awareness } from "y-protocols/awareness";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 import { InvalidArgument } from "../src/errors.js";
 import { InvalidContext_Reason } from "../src/generated/merganser/v1/kv.js";
+import { Rooms } from "../src/room.js";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
 import { failure } from "./node.js";
 import { deleteStored, isRefused, testCopies } from "./room-copies.js";
@@ -40,6 +43,25 @@ async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConne
   };
   return { rooms, server, url, open, stop: () => rooms.close() };
 }
+
+test("a join does not wait for a cluster that is known to be unreachable", async (t) => {
+  const [node, doc] = [nodeWithText("a"), new Y.Doc()];
+  const rooms = new Rooms({ ...(await node.connect(t)), templates: [] });
+  const room = rooms.open("note", new Awareness(doc), () => {});
+  t.after(() => doc.destroy());
+  await room.load();
+  node.readFailure = DOWN;
+  node.store(node.state);
+  await until(() => node.failedReads > 0);
+  // Queries now hang, so a join that waits for one always loses the race.
+  const { mock } = t.mock.method(rooms.documents, "query", () => new Promise(() => {}));
+  let isAdmitted = false;
+  for (let attempt = 0; attempt < 100 && !isAdmitted; attempt++) {
+    isAdmitted = await Promise.race([room.beforeJoin().then(() => true), setTimeout(200, false)]);
+  }
+  mock.restore();
+  assert.ok(isAdmitted);
+});
 
 test("edits and presence cross gateways, and either saves them", async (t) => {
   const node = new RoomNode();
