@@ -10,7 +10,6 @@ inputs:
       - ../../proto/merganser/v1/cluster.proto
       - ../../proto/merganser/v1/conflicts.proto
       - ../../proto/merganser/v1/members.proto
-      - ../../proto/merganser/v1/backups.proto
     types:
       - merganser.v1.Kv
       - merganser.v1.Keyspaces
@@ -18,7 +17,6 @@ inputs:
       - merganser.v1.Conflicts
       - merganser.v1.Cluster.GetChange
       - merganser.v1.Cluster.Topology
-      - merganser.v1.Backups.Describe
 plugins:
   - local: protoc-gen-ts_proto
     out: src/generated

@@ -114,11 +114,15 @@ async function overtakeSave(t, tab, action, method = "apply") {
     const { signal } = new AbortController();
     const acting = action();
     const saving = acting.then(() => send.call(this, key, operation, { ...options, signal }));
-    resolve(Promise.allSettled([saving]).then(() => acting));
+    resolve(
+      Promise.allSettled([saving])
+        .then(() => acting)
+        .then(() => ({ saving })),
+    );
     return saving;
   });
   tab.set("late", method === "put" ? largeValue() : 1);
-  await promise;
+  return promise;
 }
 
 const isLong = process.env.MERGANSER_LONG_TESTS === "all";
@@ -140,9 +144,12 @@ for (const { name, policy } of libraries) {
       tab.set(field, value);
       return stored(tab, field);
     };
-    const open = async (t, options) => {
+    const connect = (t, options) => {
       const keyspaces = { documents: cluster.db.keyspace(policy), relay: cluster.db.keyspace("relay") };
-      const tab = await OPEN[name](t, { ...keyspaces, ...options, onError: (error) => t.diagnostic(error.message) });
+      return OPEN[name](t, { ...keyspaces, ...options, onError: (error) => t.diagnostic(error.message) });
+    };
+    const open = async (t, options) => {
+      const tab = await connect(t, options);
       await save(tab, "first");
       await save(tab, "second");
       return tab;
@@ -208,23 +215,49 @@ for (const { name, policy } of libraries) {
     }
 
     if (policy === "yjs") {
-      test("a template that is stored after a truncation is no restore", async (t) => {
-        const source = yjsTab();
-        source.set("template", 1);
-        const template = Y.encodeStateAsUpdate(source.doc);
-        const tab = await open(t, { templates: [template] });
-        const storeTemplate = () => cluster.db.keyspace(policy).join(tab.name, template);
-        await storeTemplate();
+      const source = yjsTab();
+      source.set("template", 1);
+      const template = Y.encodeStateAsUpdate(source.doc);
+      const storeTemplate = (tab) => cluster.db.keyspace(policy).join(tab.name, template);
+      const addTemplate = async (tab) => {
+        await storeTemplate(tab);
         await eventually(async () => assert.ok(tab.doc.getMap().has("template")));
+      };
+      const replaceWithTemplate = (t, tab) => {
         // The gateway's queries wait, so that it never finds the key absent.
         const { query } = Keyspace.prototype;
-        const replacing = truncate().then(storeTemplate);
+        const replacing = truncate().then(() => storeTemplate(tab));
         t.mock.method(Keyspace.prototype, "query", function (...args) {
           return replacing.then(() => query.apply(this, args));
         });
-        await replacing;
+        return replacing;
+      };
+
+      test("a template that is imported after a truncation gets the later edits", async (t) => {
+        const tab = await connect(t, { templates: [template] });
+        await addTemplate(tab);
+        await save(tab, "later");
+        await replaceWithTemplate(t, tab);
+        await save(tab, "last");
+        await stored(tab, "later");
+        assert.ok(!tab.isRemoved);
+      });
+
+      test("a template without the anchor that preceded it is no restore", async (t) => {
+        const tab = await open(t, { templates: [template] });
+        await addTemplate(tab);
+        await replaceWithTemplate(t, tab);
         await eventually(async () => assert.ok(tab.isRemoved));
         assert.deepEqual(tab.fieldsOf((await read(tab)).value), { template: 1 });
+      });
+    }
+
+    if (policy === "automerge") {
+      test("a late anchor does not undo a truncation", async (t) => {
+        const tab = await connect(t);
+        await assert.rejects((await overtakeSave(t, tab, truncate)).saving, { name: "InvalidContext" });
+        // No document was deleted here, so the next attempt stores it.
+        await stored(tab, "late");
       });
     }
 

@@ -102,10 +102,11 @@ export class AutomergeKey {
     }
   }
 
-  /** Stores a document without changes, and returns the context of the write. */
-  async create(): Promise<Buffer> {
+  /** Stores a document without changes, unless the keyspace was truncated after that read. Returns the new context. */
+  async create({ context }: Status): Promise<Buffer> {
     const empty = Automerge.save(Automerge.init());
-    return (await patiently(undefined, (options) => this.#keyspace.apply(this.#key, empty, options))).context;
+    return (await patiently(undefined, (options) => this.#keyspace.apply(this.#key, empty, { ...options, context })))
+      .context;
   }
 
   /** Sends chunks as an operation if they fit in one, and else as a put. Returns once they are merged. */

@@ -165,6 +165,8 @@ export class Replica {
       const absent = this.#hashesSince(after.heads);
       if (heads.some((hash) => absent.has(hash))) throw whyAbsent(after);
     }
+    // Without this mark, another gateway's late anchor would hide a delete.
+    if (!this.#identity.isRecorded([HISTORY])) this.#failIfDeleted(await this.#identity.record(this.#seen));
     this.acknowledge(heads);
     if (after?.isFoldDue) await this.#key.fold(after, undefined);
   }
@@ -190,7 +192,7 @@ export class Replica {
   /** Creates the document without changes, and records it. Returns the status on which its first changes are based. */
   async #recordAnchor(): Promise<Status> {
     const status = await this.pull();
-    const context = status.exists ? status.context : (this.#identity.foundContext ?? (await this.#key.create()));
+    const context = status.exists ? status.context : (this.#identity.foundContext ?? (await this.#key.create(status)));
     if (!status.exists) this.#see([EXISTS], context);
     this.#failIfDeleted(await this.#identity.recordAnchor(EXISTS, context, []));
     return { ...status, exists: true, context: Buffer.from(context) };

@@ -1,7 +1,6 @@
 // What the adapters for all collaboration libraries share: their limits, their options, and the checks of them.
 
 import { InvalidArgument } from "./errors.js";
-import { BackupsService } from "./generated/merganser/v1/backups.js";
 import { Keyspace } from "./keyspace.js";
 
 /** A save costs the nodes as much as the document is large, however small the edit. */
@@ -53,21 +52,6 @@ export class Gateway {
     } catch (error) {
       this.#relayCheck = undefined;
       throw error;
-    }
-  }
-
-  /** Returns false only if a node says that `documents` comes from no backup, or was truncated since. */
-  async mayBeRestored(signal: AbortSignal): Promise<boolean> {
-    const { cluster, name, defaults } = this.documents.store;
-    try {
-      const { keyspaces } = await cluster.run({
-        kind: "read",
-        limits: cluster.begin({ ...defaults, signal }),
-        send: (link, attempt) => link.call(BackupsService.describe, { keyspace: name }, attempt),
-      });
-      return keyspaces.at(0)?.restoredFrom !== "";
-    } catch {
-      return true;
     }
   }
 

@@ -20,8 +20,8 @@ const RECORD_MS = 365 * 24 * 3_600_000;
 const READ_MS = 2000;
 /** Longer than one attempt, so that the client can leave a silent node. */
 const WRITE_MS = 4000;
-/** How long an open room does without reads after a failed one. A first save would otherwise wait for several. */
-const READ_PAUSE_MS = 10_000;
+/** How long an open room reads only the summary after a failed scan. A first save would otherwise wait for several. */
+const SCAN_PAUSE_MS = 10_000;
 /**
  * The sort key of a copy of the latest record. Earlier builds know only this entry. Unlike a scan, a get of it needs no
  * primaries. It also serves a scan that sees a write's deletes but not its new entry.
@@ -46,8 +46,7 @@ export class IdentityStore {
   readonly #isStrict: boolean;
   /** The entries as they were last read or written, by their sort keys. */
   #known = new Map<string, IdentityRecord>();
-  readonly #unwritten = new Map<string, IdentityRecord>();
-  #readAgainAt = 0;
+  #scanAgainAt = 0;
 
   constructor({ documents, relay }: Gateway, name: string, signal: AbortSignal) {
     this.#relay = relay.with({ signal });
@@ -57,13 +56,15 @@ export class IdentityStore {
 
   /** Reads the records. For a room that is open, those that are known take the place of unreachable ones. */
   async read(isOpen: boolean): Promise<Listing> {
-    if (isOpen && performance.now() < this.#readAgainAt) return this.#list(false);
-    const needsQuorum = !isOpen && this.#isStrict;
-    try {
-      await this.#scan(needsQuorum ? {} : { timeoutMs: READ_MS });
-      return this.#list(true);
-    } catch (error) {
-      if (needsQuorum || !isTemporary(error)) throw error;
+    if (!isOpen || performance.now() >= this.#scanAgainAt) {
+      const needsQuorum = !isOpen && this.#isStrict;
+      try {
+        await this.#scan(needsQuorum ? {} : { timeoutMs: READ_MS });
+        return this.#list(true);
+      } catch (error) {
+        if (needsQuorum || !isTemporary(error)) throw error;
+        this.#scanAgainAt = performance.now() + SCAN_PAUSE_MS;
+      }
     }
     try {
       const entry = await this.#relay.get(this.#partition, { strict: false, ...(isOpen && { timeoutMs: READ_MS }) });
@@ -71,54 +72,36 @@ export class IdentityStore {
     } catch (error) {
       if (!isOpen || !isTemporary(error)) throw error;
     }
-    this.#readAgainAt = performance.now() + READ_PAUSE_MS;
     return this.#list(false);
   }
 
-  /**
-   * Stores a record that includes the `merged` ones, and returns whether it has become the summary. If it cannot be
-   * stored, reads return it until `flush` succeeds.
-   */
+  /** Stores a record that includes the `merged` ones, and returns whether it has become the summary. */
   async write(record: IdentityRecord, { records, isComplete }: Listing, merged: StoredRecord[]): Promise<boolean> {
+    const options = { blind: true, timeoutMs: WRITE_MS } as const;
+    const added = randomUUID();
+    await this.#relay.put([this.#partition, added], JSON.stringify(record), { ...options, ttlMs: RECORD_MS });
+    this.#known.set(added, record);
     const replaced = merged.flatMap(({ sortKeys }) => sortKeys).filter((sortKey) => sortKey !== SUMMARY);
-    for (const sortKey of replaced) {
-      this.#known.delete(sortKey);
-      this.#unwritten.delete(sortKey);
-    }
-    await this.#add(randomUUID(), record);
+    for (const sortKey of replaced) this.#known.delete(sortKey);
     // The summary may hold a record that was not read, and only fallback replicas may have the new entry.
     if (!isComplete) return false;
-    const options = { blind: true, timeoutMs: WRITE_MS } as const;
-    const [isSummary] = await Promise.all([
-      merged.length === records.length && this.#summarize(record, merged),
-      ...replaced.map((sortKey) => this.#relay.delete([this.#partition, sortKey], options)),
-    ]);
-    return isSummary;
-  }
-
-  /** Stores the records whose writes have failed. */
-  async flush(): Promise<void> {
-    for (const [sortKey, record] of [...this.#unwritten]) await this.#add(sortKey, record);
-  }
-
-  async #add(sortKey: string, record: IdentityRecord): Promise<void> {
-    this.#unwritten.set(sortKey, record);
-    const options = { blind: true, ttlMs: RECORD_MS, timeoutMs: WRITE_MS } as const;
-    await this.#relay.put([this.#partition, sortKey], JSON.stringify(record), options);
-    this.#known.set(sortKey, record);
-    this.#unwritten.delete(sortKey);
+    try {
+      const [isSummary] = await Promise.all([
+        merged.length === records.length && this.#summarize(record, merged),
+        ...replaced.map((sortKey) => this.#relay.delete([this.#partition, sortKey], options)),
+      ]);
+      return isSummary;
+    } catch (error) {
+      if (error instanceof Changed || isTemporary(error)) return false;
+      throw error;
+    }
   }
 
   /** Replaces only a summary that was merged, because an earlier build keeps its record nowhere else. */
   async #summarize(record: IdentityRecord, merged: StoredRecord[]): Promise<boolean> {
     const entry = await this.#relay.get(this.#partition, { timeoutMs: READ_MS });
     if (entry.exists && !merged.some((stored) => isDeepStrictEqual(stored.record, recordOf(entry)))) return false;
-    try {
-      await entry.putIfUnchanged(JSON.stringify(record), { ttlMs: RECORD_MS, timeoutMs: WRITE_MS });
-    } catch (error) {
-      if (error instanceof Changed) return false;
-      throw error;
-    }
+    await entry.putIfUnchanged(JSON.stringify(record), { ttlMs: RECORD_MS, timeoutMs: WRITE_MS });
     this.#known.set(SUMMARY, record);
     return true;
   }
@@ -133,7 +116,7 @@ export class IdentityStore {
 
   #list(isComplete: boolean): Listing {
     const records: StoredRecord[] = [];
-    for (const [sortKey, record] of new Map([...this.#known, ...this.#unwritten])) {
+    for (const [sortKey, record] of this.#known) {
       const same = records.find((other) => isDeepStrictEqual(other.record, record));
       if (same) same.sortKeys.push(sortKey);
       else records.push({ record, sortKeys: [sortKey] });

@@ -5,7 +5,7 @@
 //
 // The record precedes the first save. A gateway first stores an *anchor*, which is an id without content, and records
 // it with the authors of the unsaved edits. They count as deleted once the key has lost the anchor, and not before.
-// If the relay fails, the save goes ahead, and the record follows in the background.
+// That save waits for the record's write. Reads do not, so other failed writes are retried in the background.
 
 import { isDeepStrictEqual } from "node:util";
 import { wait } from "./abort.js";
@@ -32,10 +32,7 @@ const MARK_IDS_MAX = 16;
 const CLOSE_MS = 10_000;
 /** How long a room with sloppy quorums waits for primaries before it saves without them. */
 const OPTIONAL_READ_MS = 2000;
-const RETRY_MS = 1000;
-const RETRY_MAX_MS = 30_000;
-/** About an hour. A room tries once more when it closes. */
-const RETRIES_MAX = 120;
+const RETRY_MS = 5000;
 
 /** The ids that a read found in the key. */
 export interface Seen {
@@ -99,9 +96,7 @@ export class Identity {
   #foundContext: Uint8Array | undefined;
   #generation: number | undefined;
   #hasTemplate = false;
-  #isRetrying = false;
-  /** The latest attempt to record that has failed. */
-  #failed: { seen: Seen | undefined } | undefined;
+  #retry: NodeJS.Timeout | undefined;
   /** The deleted marks that the room has refused from its start. Only its server can have brought them in. */
   #refused: number[] = [];
 
@@ -165,13 +160,18 @@ export class Identity {
     return this.#update(seen);
   }
 
+  /** Like `check`, but fails while the relay takes no writes. */
+  record(seen: Seen): Promise<boolean> {
+    return this.#update(seen, true);
+  }
+
   /**
    * Records an anchor that was stored with this context, and the authors among the room's `ids`. The room may save
    * once this has succeeded, unless it returns that the anchor was deleted.
    */
   recordAnchor(anchor: number, context: Uint8Array, ids: number[]): Promise<boolean> {
     const authors = ids.filter((id) => id !== anchor && this.#source.isAuthor(id)).slice(0, LIVE_MARKS_MAX);
-    return this.#update({ ids: [anchor], context }, { anchor, authors: authors.map((id) => [id]) });
+    return this.#update({ ids: [anchor], context }, true, { anchor, authors: authors.map((id) => [id]) });
   }
 
   /** Records content that the key has got after the room had opened, unless a mark covers its copies. It never fails. */
@@ -179,14 +179,14 @@ export class Identity {
     const { live } = this.#record;
     if (live.flat().some((id) => this.#source.isAuthor(id))) return;
     if (this.#marksOf(seen.ids, live).length === live.length) return;
-    if (this.#isRetrying) this.#retryLater(seen);
-    else await this.#renew(seen);
+    if (!this.#retry) await this.#renew(seen);
   }
 
   /** Renews the record, or records a delete since the read `seen`. Call this after the last write. It never fails. */
   async close(seen?: Seen): Promise<void> {
     if (this.#generation !== undefined) await wait(CLOSE_MS, this.#stop.signal, this.#renew(seen));
     this.#stop.abort();
+    clearTimeout(this.#retry);
   }
 
   #isDeletedIn({ deleted }: IdentityRecord, ids: number[], present = this.#refused): boolean {
@@ -194,16 +194,15 @@ export class Identity {
     return deleted.some((mark) => holds([...ids, ...allowed], mark) && !holds(allowed, mark));
   }
 
-  async #renew(seen: Seen | undefined): Promise<void> {
+  async #renew(seen?: Seen): Promise<void> {
     try {
-      await this.#store.flush();
       await this.#update(seen);
     } catch (error) {
-      this.#onFailure(error, seen);
+      this.#onFailure(error);
     }
   }
 
-  async #update(seen: Seen | undefined, first?: FirstSave): Promise<boolean> {
+  async #update(seen: Seen | undefined, mustWrite = false, first?: FirstSave): Promise<boolean> {
     // The records are read before the key, so that they name nothing that was stored after the key was read.
     const listing = await this.#store.read(this.#generation !== undefined);
     const before = merge(listing.records.map(({ record }) => record));
@@ -215,6 +214,12 @@ export class Identity {
     const own = isInDoubt ? await this.#readSinceOwn(seen) : undefined;
     // A backup of the same document also lacks the anchor. The room decides by all that it has read.
     if (first && own?.isGone && own.ids.length > 0) throw new Unavailable("the document has lost its anchor", false);
+    if (seen && own?.restored.length && !holds(own.ids, seen.ids)) {
+      // A new document with the same template looks like a backup. Its gateway has recorded the delete beforehand.
+      const { records } = await this.#store.read(true);
+      const isOutdated = records.some(({ record }) => record.generation > before.generation);
+      if (isOutdated) return this.#update(seen, mustWrite, first);
+    }
     const { record, state, merged } = await this.#compareAll(listing.records, own ?? (await this.#read()));
     if (seen && own?.isGone) {
       addDeleted(record, this.#marksOf(seen.ids, []), own.ids);
@@ -243,7 +248,9 @@ export class Identity {
         // Earlier builds read only the summary, and cannot learn the authors from the key.
         if (first && listing.isComplete && !isSummary) this.#retryLater();
       } catch (error) {
-        // A failure stops neither a read nor a save.
+        if (isTemporary(error) && mustWrite && !isDeleted) throw error;
+        // The marks count as recorded after a lasting error, which would otherwise be reported at every save.
+        if (isTemporary(error)) record.live = before.live;
         this.#onFailure(error);
       }
     }
@@ -340,7 +347,7 @@ export class Identity {
       const state = context?.length ? await this.#read({ atLeast: context }) : undefined;
       if (state) return later(state, !holds(state.ids, ids));
     } catch (error) {
-      if (error instanceof InvalidContext) return this.#readReplaced(ids, marks);
+      if (error instanceof InvalidContext) return this.#readReplaced(ids);
       if (!(error instanceof Stale)) throw error;
     }
     const state = await this.#read();
@@ -356,19 +363,13 @@ export class Identity {
   }
 
   /** Decides for a keyspace that may have been truncated, created again or restored since it had these ids. */
-  async #readReplaced(ids: number[], marks: Mark[]): Promise<LaterState> {
-    const decide = async (state: KeyState): Promise<LaterState> => {
-      let restored = state.ids.filter((id) => !this.#recurring.has(id));
-      if (restored.length < state.ids.length && (await this.#gateway.mayBeRestored(this.#stop.signal))) {
-        restored = state.ids;
-      }
-      // A backup may hold an older version, with only some of the ids.
-      if (ids.length === 0 || holdsAny(restored, ids)) return later(state, false, restored);
-      return later(state, !holdsAny(state.ids, ids) || this.#lacksMarks(state, marks), restored);
-    };
-    const state = await decide(await this.#read());
+  async #readReplaced(ids: number[]): Promise<LaterState> {
+    // A backup may hold an older version, with only some of the ids.
+    const isGone = (state: KeyState): boolean => ids.length > 0 && !holdsAny(state.ids, ids);
+    let state = await this.#read();
     // The gateway's own quorum may miss a live document, and rotating the signing key also invalidates contexts.
-    return state.isGone ? decide(await this.#read({ read: "quorum", strict: true })) : state;
+    if (isGone(state)) state = await this.#read({ read: "quorum", strict: true });
+    return later(state, isGone(state), state.ids);
   }
 
   /** Ignores the marks that a key can get again after a delete, unless there are no others. */
@@ -383,28 +384,19 @@ export class Identity {
     return state;
   }
 
-  #onFailure(error: unknown, seen?: Seen): void {
+  #onFailure(error: unknown): void {
     if (this.#stop.signal.aborted || error instanceof Closed) return;
-    if (isTemporary(error)) this.#retryLater(seen);
+    if (isTemporary(error)) this.#retryLater();
     else this.#gateway.report(error, this.#name);
   }
 
-  #retryLater(seen?: Seen): void {
-    this.#failed = { seen: seen ?? this.#failed?.seen };
-    if (!this.#isRetrying) void this.#retry();
-  }
-
-  async #retry(): Promise<void> {
-    const { signal } = this.#stop;
-    this.#isRetrying = true;
-    for (let attempt = 0; this.#failed && attempt < RETRIES_MAX; attempt++) {
-      await wait(Math.min(RETRY_MS * 2 ** attempt, RETRY_MAX_MS) * (0.5 + Math.random()), signal);
-      if (signal.aborted) break;
-      const { seen } = this.#failed;
-      this.#failed = undefined;
-      await this.#renew(seen);
-    }
-    this.#isRetrying = false;
+  /** A room has one such timer, and retries for as long as it is open. */
+  #retryLater(): void {
+    const retry = (): void => {
+      this.#retry = undefined;
+      void this.#renew();
+    };
+    this.#retry ??= setTimeout(retry, RETRY_MS * (0.5 + Math.random())).unref();
   }
 }
 

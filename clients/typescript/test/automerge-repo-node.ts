@@ -4,7 +4,6 @@ import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
 import type { GatewayOptions } from "../src/gateway.js";
-import { DescribeBackupReply } from "../src/generated/merganser/v1/backups.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, found, scripted, written } from "./node.js";
@@ -47,7 +46,6 @@ export class AutomergeNode {
       t,
       {
         describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: "lww" } } }),
-        describeBackup: () => DescribeBackupReply.create({ keyspaces: [{}] }),
         watch: (request) => this.#watch(request),
         query: ({ path, atLeast }) => {
           if (atLeast.length > 0 && this.#isEmpty && this.contextFailure) return this.contextFailure;

@@ -6,7 +6,14 @@ import { EventEmitter, once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
-import { cbor, type DocHandle, generateAutomergeUrl, Repo, type StorageId } from "@automerge/automerge-repo";
+import {
+  cbor,
+  type DocHandle,
+  generateAutomergeUrl,
+  parseAutomergeUrl,
+  Repo,
+  type StorageId,
+} from "@automerge/automerge-repo";
 import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket";
 import { WebSocket, WebSocketServer } from "ws";
 import { readChanges } from "../src/automerge-chunks.js";
@@ -16,7 +23,7 @@ import { Gateway } from "../src/gateway.js";
 import { InvalidValue } from "../src/index.js";
 import { AutomergeNode, type Fields } from "./automerge-repo-node.js";
 import { failure } from "./node.js";
-import { INVALID_CONTEXT, until } from "./room-node.js";
+import { DOWN, INVALID_CONTEXT, until } from "./room-node.js";
 
 const DOCUMENT = generateAutomergeUrl();
 const NEVER_MS = 3_600_000;
@@ -339,22 +346,50 @@ for (const isCollected of [false, true]) {
   });
 }
 
-test("an anchor that follows a truncation is no restore", async (t) => {
+test("an empty document that is imported after a truncation gets the later changes", async (t) => {
   const node = nodeWithDocument();
-  const handle = await (await (await serve(t, node)).connect()).repo.find<Fields>(DOCUMENT);
+  const handle = await (await serve(t, node)).open();
   const messages = messagesOf(handle);
   await until(() => acknowledged(handle).length > 0);
   node.doc = Automerge.init();
   node.contextFailure = INVALID_CONTEXT;
-  handle.change((doc) => (doc.late = 1));
-  await until(() => messages.length > 0 || node.doc?.tea);
-  assert.deepEqual([messages[0]?.merganser, node.doc.tea], ["deleted", undefined]);
+  set(handle, "late");
+  await until(() => messages.length > 0 || node.doc?.late);
+  assert.deepEqual([messages, { ...node.doc }], [[], { tea: 1, late: 1 }]);
+});
+
+async function openReplica(t: TestContext, node: AutomergeNode): Promise<Replica> {
+  const gateway = new Gateway(await node.connect(t));
+  return new Replica(gateway, gateway.documents, DOCUMENT, { onChanges() {}, onAcknowledged() {} });
+}
+
+test("changes are acknowledged only once the record says that the key has some", async (t) => {
+  const node = nodeWithDocument();
+  const replica = await openReplica(t, node);
+  node.records.putFailure = DOWN;
+  const status = await replica.pull();
+  await assert.rejects(replica.save(status));
+  assert.deepEqual(replica.acknowledged, []);
+  node.records.putFailure = undefined;
+  await replica.save(status);
+  assert.deepEqual(replica.acknowledged, status.heads);
+  await replica.close();
+});
+
+test("a client that joins does not make the first save wait for the record's primaries", async (t) => {
+  const node = new AutomergeNode();
+  const gateway = await serve(t, node);
+  await assert.rejects((await gateway.connect()).repo.find(DOCUMENT), /unavailable/);
+  node.records.hasQuorum = false;
+  const { repo } = await gateway.connect();
+  const { documentId } = parseAutomergeUrl(DOCUMENT);
+  const handle = repo.import<Fields>(Automerge.save(Automerge.from({ tea: 1 })), { docId: documentId });
+  await until(() => acknowledged(handle).includes("tea"));
 });
 
 test("an anchor does not create a key again that its gateway has found", async (t) => {
   const node = new AutomergeNode();
-  const gateway = new Gateway(await node.connect(t));
-  const replica = new Replica(gateway, gateway.documents, DOCUMENT, { onChanges() {}, onAcknowledged() {} });
+  const replica = await openReplica(t, node);
   const status = await replica.pull();
   node.records.beforeScan = () => (node.doc = Automerge.from({ tea: 1 }));
   node.records.afterPut = () => (node.doc = node.records.beforeScan = node.records.afterPut = undefined);

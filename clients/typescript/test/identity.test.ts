@@ -111,6 +111,38 @@ test("a restore of a new document does not undo the delete of one with the same 
   assert.ok(!(await open()).isDeletedCopy([TEMPLATE, ADA]));
 });
 
+test("a new document that follows a room's read of the record is no restore", async (t) => {
+  const { node, key, open, room } = await start(t, [TEMPLATE, ADA]);
+  const outdated = new Map(node.records.entries);
+  Object.assign(key, { ids: [], contextError: REPLACED });
+  const successor = await open();
+  key.ids = [ANCHOR];
+  await successor.recordAnchor(ANCHOR, context, [TEMPLATE]);
+  key.ids = [ANCHOR, TEMPLATE];
+  const scans = [outdated, node.records.entries];
+  node.records.beforeScan = () => (node.records.entries = scans.shift() ?? node.records.entries);
+  assert.ok(await room.check({ ids: [TEMPLATE, ADA], context }));
+});
+
+test("a room whose read of the record has just failed learns of a delete", async (t) => {
+  const { node, key, open, room } = await start(t, []);
+  node.records.hasQuorum = false;
+  await room.check();
+  node.records.hasQuorum = true;
+  key.ids = [ADA];
+  await open();
+  key.ids = [];
+  await room.check();
+  assert.ok(room.isDeletedCopy([ADA]));
+});
+
+test("an open room needs no primaries of its record after a restore", async (t) => {
+  const { node, key, room } = await start(t, [ADA, BEN]);
+  node.records.hasQuorum = false;
+  Object.assign(key, { ids: [ADA], contextError: REPLACED });
+  assert.ok(!(await room.check({ ids: [ADA, BEN], context })));
+});
+
 test("an open room needs no record", async (t) => {
   const { node, key, open, room } = await start(t, [ADA]);
   node.records.entries.clear();

@@ -4,7 +4,6 @@ import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as grpc from "@grpc/grpc-js";
-import { BackupsService } from "../src/generated/merganser/v1/backups.js";
 import { ConflictsService } from "../src/generated/merganser/v1/conflicts.js";
 import { KeyspacesService } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
@@ -14,7 +13,6 @@ const METHODS = {
   ...wire.KvService,
   create: KeyspacesService.create,
   describe: KeyspacesService.get,
-  describeBackup: BackupsService.describe,
   undo: ConflictsService.undo,
 };
 

@@ -138,16 +138,53 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     assert.ok(await isRefused((await start(t, node, [])).open(docWith(update))));
   });
 
-  test("a record that the relay does not take follows the first save", async (t) => {
+  test("a first save waits for its record", async (t) => {
     const [node, update] = [new RoomNode(), updateWith("old")];
     node.records.putFailure = DOWN;
-    (await start(t, node, [])).open(docWith(update));
-    await until(() => node.text === "old");
-    node.isWatchBehind = true;
-    node.store(undefined);
+    const tab = (await start(t, node, [])).open(docWith(update));
+    await until(() => node.records.failedPuts > 0);
+    // This is the save of the text, or the next attempt's anchor.
+    await new Promise<void>((resolve) => (node.beforeSave = resolve));
     node.records.putFailure = undefined;
-    await until(() => node.records.entries.size > 0);
+    assert.deepEqual([node.text, tab.isRemoved()], ["", false]);
+    await deleteAtFirstSave(node);
     assert.ok(await isRefused((await start(t, node, [])).open(docWith(update))));
+  });
+
+  test("a client that joins does not make the first save wait for the record's primaries", async (t) => {
+    const node = new RoomNode();
+    const gateway = await start(t, node, []);
+    assert.ok(!(await isRefused(gateway.open(new Y.Doc()))));
+    node.records.hasQuorum = false;
+    gateway.open(docWith(updateWith("new")));
+    await until(() => node.text === "new");
+    node.records.hasQuorum = true;
+  });
+
+  test("a room that has missed a document and its delete refuses only the copy", async (t) => {
+    const [node, unseen, doc, update] = [new RoomNode(), new RoomNode(), new Y.Doc(), updateWith("old")];
+    const [first, second] = [await start(t, unseen, []), await start(t, node, [])];
+    const author = second.open(doc);
+    assert.ok(!(await isRefused(author)));
+    first.open(docWith(update));
+    await deleteStored(unseen, first);
+    node.records.entries = unseen.records.entries;
+    assert.ok(await isRefused(second.open(docWith(update))));
+    doc.getText().insert(0, "new");
+    await until(() => author.isRemoved() || node.text);
+    assert.equal(node.text, "new");
+  });
+
+  test("a copy that a browser loads after it has synced is refused", async (t) => {
+    const [node, doc, update] = [new RoomNode(), new Y.Doc(), updateWith("old")];
+    const first = await start(t, node, []);
+    first.open(docWith(update));
+    await deleteStored(node, first);
+    const tab = (await start(t, node, [])).open(doc);
+    assert.ok(!(await isRefused(tab)));
+    Y.applyUpdate(doc, update);
+    await until(() => tab.isRemoved() || node.text);
+    assert.equal(node.text, "");
   });
 
   for (const hasTemplate of [false, true]) {
@@ -217,21 +254,23 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     assert.equal(node.state, undefined);
   });
 
-  for (const restoredFrom of ["", "backup"]) {
-    test(`a template ${restoredFrom ? "from a backup is a" : "after a truncation is no"} restore`, async (t) => {
+  for (const isImport of [true, false]) {
+    test(`after a truncation, ${isImport ? "an imported template is a" : "a new document is no"} restore`, async (t) => {
       const [node, template] = [new RoomNode(), Buffer.from(updateWith("!"))];
       const doc = docWith(updateWith("old"));
       node.store(template);
       const tab = (await start(t, node, [template])).open(doc);
       await until(() => node.text.includes("old"));
-      node.restoredFrom = restoredFrom;
-      node.replace(template);
-      node.store(template);
-      await until(() => tab.isRemoved() || node.text !== "!");
-      assert.equal(node.text === "!", !restoredFrom);
+      node.isWatchBehind = true;
+      node.replace(isImport ? template : undefined);
       const later = await start(t, node, [template]);
-      assert.equal(await isRefused(later.open(docWith(Y.encodeStateAsUpdate(doc)))), !restoredFrom);
       assert.ok(!(await isRefused(later.open(docWith(template)))));
+      await until(() => node.text);
+      node.isWatchBehind = false;
+      node.store(node.state);
+      await until(() => tab.isRemoved() || node.text !== "!");
+      assert.equal(node.text.includes("old"), isImport);
+      assert.equal(await isRefused(later.open(docWith(Y.encodeStateAsUpdate(doc)))), !isImport);
     });
   }
 

@@ -6,7 +6,6 @@ import { setTimeout } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import * as Y from "yjs";
 import type { GatewayOptions } from "../src/gateway.js";
-import { DescribeBackupReply } from "../src/generated/merganser/v1/backups.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, holding, scripted, written } from "./node.js";
@@ -42,7 +41,6 @@ export class RoomNode {
   refusals = 0;
   /** Answers a save with an outdated context. */
   refuseContext = (): object => INVALID_CONTEXT;
-  restoredFrom = "";
   /** Whether gateways allow sloppy quorums, and the queries that find the document count a fallback replica. */
   isSloppy = false;
   deletes = 0;
@@ -80,7 +78,6 @@ export class RoomNode {
     const gateway = this.#gateways++;
     const db = await scripted(t, {
       describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: this.relayPolicy } } }),
-      describeBackup: () => DescribeBackupReply.create({ keyspaces: [{ restoredFrom: this.restoredFrom }] }),
       watch: (request) => this.#watch(request),
       query: (request) => this.#failRead() ?? this.#query(request),
       apply: ({ op, context, unlessRemoved }) => {
