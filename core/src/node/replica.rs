@@ -22,7 +22,7 @@ use crate::request_path::writes::{DotIssuer, Writes};
 use crate::runtime::draft::{Applied, Applying, Draft, OperationStep, SentDraft};
 use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::{AntiEntropy, TreeWrite};
-use crate::services::change_log::ChangeLogs;
+use crate::services::change_log::{ChangeLogs, LogView};
 use crate::services::handoff::{Hints, Kept};
 use crate::services::tombstone_gc::{CloseOutcome, GcMarkers, TombstoneGc, TombstoneGcMessage, collector};
 use crate::services::transfer::Transfers;
@@ -265,6 +265,11 @@ impl Neighbours for ReplicaNeighbours<'_> {
 
     fn leaf_written(&mut self, leaf: TreeWrite, is_ok: bool) {
         self.anti_entropy.written(self.config, leaf, is_ok);
+    }
+
+    fn log_skips_repairs(&self) -> bool {
+        self.change_logs
+            .skips_repairs(LogView { metadata_service: self.metadata_service, membership: self.membership })
     }
 
     fn log_change(

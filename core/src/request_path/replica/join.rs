@@ -50,9 +50,9 @@ impl Replica {
                 Purpose::Join(claims, expires_at) => {
                     let was_logged = active.draft.is_logged;
                     self.on_join_result(ctx, &mut active, (&claims, expires_at), epoch, answer);
-                    // A join is logged for consumers that got the operands unjoined. During a rebuild, that would
-                    // repeat keys that were only copied, and the other replicas log their own joins.
-                    if components.membership().is_rebuilding() {
+                    // A join is logged for consumers that got the operands unjoined. While a rebuild copies keys,
+                    // that would repeat them. Another replica logs its own join, or else a gap follows the copying.
+                    if components.log_skips_repairs() {
                         active.draft.is_logged = was_logged;
                     }
                 }

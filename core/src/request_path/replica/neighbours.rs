@@ -128,6 +128,9 @@ pub(crate) trait Neighbours {
         state: Option<&KeyState>,
     ) -> Option<WriteOp>;
 
+    /// Returns whether a rebuild is still copying keys, which stay out of the change logs.
+    fn log_skips_repairs(&self) -> bool;
+
     // Provided by `handoff`:
 
     /// Returns the operations that store a state as hints for these primaries, or `None` if there is no space
