@@ -141,9 +141,9 @@ impl QuorumTracker {
         missing(&self.groups).max(missing(&self.second_groups))
     }
 
-    /// Returns how many replicas replied but do not count.
+    /// Returns how many rebuilding replicas replied but do not count.
     fn uncounted(&self) -> u32 {
-        (self.acks.len() - self.counted().count()) as u32
+        self.acks.iter().filter(|ack| ack.role == Role::Rebuilding && !self.counts(ack.role)).count() as u32
     }
 
     pub(crate) fn is_met(&self) -> bool {

@@ -10,7 +10,7 @@
 //! are repaired in the background.
 
 use super::{Action, Coordinator};
-use crate::base::id::{Millis, OpId};
+use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::key::{self};
 use crate::base::mutant::mutant;
 use crate::base::wire::Reader;
@@ -153,6 +153,19 @@ pub(super) fn read_of_item(query: Option<&Bytes>) -> Operation {
         Some(path) => Operation::Query { path: path.clone(), at_least: Vec::new() },
         None => Operation::Get { want: Want::Resolved, at_least: Vec::new() },
     }
+}
+
+/// Returns the replicas whose log entries for a key a feed's listing stands for.
+fn possible_loggers(cluster_view: &ClusterView, target: &Target) -> Vec<NodeId> {
+    let mut loggers = cluster_view.primaries(target).to_vec();
+    if let Some((others, _)) = cluster_view.replica_map(target).other_primaries(target.token) {
+        for node in cluster_view.reachable(others) {
+            if !cluster_view.is_remote(node) && !loggers.contains(&node) {
+                loggers.push(node);
+            }
+        }
+    }
+    loggers
 }
 
 pub(super) fn check_segment(Segment { index, count }: Segment, count_max: u32) -> Result<(), Problem> {
@@ -309,7 +322,7 @@ impl Coordinator {
             let query = page.query.as_ref().map(|(path, _)| path);
             let read = match page.origin {
                 Origin::Feed { .. } => {
-                    let loggers = cluster_view.primaries(&Target::new(page.entry.clone(), key)).to_vec();
+                    let loggers = possible_loggers(cluster_view, &Target::new(page.entry.clone(), key));
                     Operation::FeedRead { query: query.cloned(), loggers }
                 }
                 _ if matches!(page.show, Show::Values { .. }) => read_of_item(query),

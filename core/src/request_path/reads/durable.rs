@@ -3,8 +3,9 @@
 //! A consumer is told of a key again only when some replica stores a change. Such a read therefore differs from a
 //! get in two ways:
 //!
-//! - It includes each primary whose log entry the consumer is about to pass. A state that only this replica holds
-//!   may never be logged again, for example if it becomes the key's only replica.
+//! - It includes each replica whose log entry the consumer is about to pass. A state that only this replica holds
+//!   may never be logged again, for example if it becomes the key's only replica. During a move, that includes
+//!   the replicas that are only written, although they do not count for the quorum.
 //! - It reads the disks, and waits until a quorum has stored the result. A state whose only disk is lost just
 //!   vanishes, and no log would tell the consumer.
 
@@ -24,20 +25,43 @@ use crate::runtime::step::StepContext;
 pub(super) struct Durable {
     /// The nodes that have logged a change of the key.
     loggers: Vec<NodeId>,
+    /// Those of them that hold the key because of a move, but are not its primaries. Set when the read starts.
+    moving_loggers: Vec<NodeId>,
     /// The primaries that are known to have stored the result.
     holders: Vec<NodeId>,
 }
 
 impl Read {
-    /// Returns whether this read must include a replica.
-    pub(super) fn is_logger(&self, node: NodeId) -> bool {
-        self.durable.as_ref().is_some_and(|durable| durable.loggers.contains(&node))
+    /// Puts the loggers that hold the key at the end of the candidates, so that they are asked first.
+    pub(super) fn prefer_loggers(&mut self, cluster_view: &ClusterView, candidates: &mut Vec<NodeId>) {
+        let Some(durable) = &mut self.durable else { return };
+        candidates.sort_by_key(|node| durable.loggers.contains(node));
+        durable.moving_loggers.clear();
+        for &node in &durable.loggers {
+            if cluster_view.holds(node, &self.target) && !cluster_view.primaries(&self.target).contains(&node)
+            {
+                durable.moving_loggers.push(node);
+                if node != cluster_view.config.node && !candidates.contains(&node) {
+                    candidates.push(node);
+                }
+            }
+        }
     }
 
-    /// Returns the primaries that must be read, and have not reported their state.
+    /// Returns the replicas that must be read, but do not count for the quorum.
+    pub(super) fn moving_loggers(&self) -> &[NodeId] {
+        self.durable.as_ref().map_or(&[], |durable| &durable.moving_loggers)
+    }
+
+    /// Returns whether a node would answer this read from its own copy, and not from hints.
+    pub(super) fn reads_copy_of(&self, node: NodeId) -> bool {
+        self.quorum.primaries.contains(&node) || self.moving_loggers().contains(&node)
+    }
+
+    /// Returns the replicas that must be read, and have not reported their state.
     pub(super) fn unread_loggers(&self) -> impl Iterator<Item = NodeId> {
         let loggers = self.durable.iter().flat_map(|durable| &durable.loggers).copied();
-        loggers.filter(|node| self.quorum.primaries.contains(node) && self.quorum.digest_of(*node).is_none())
+        loggers.filter(|node| self.reads_copy_of(*node) && self.quorum.digest_of(*node).is_none())
     }
 
     /// Returns whether a consumer would be left with a result that a busy plugin has caused. Other results are
@@ -72,7 +96,7 @@ impl Reads {
     ) {
         loggers.retain(|_| !mutant!(ctx, FeedSkipsLogger));
         let mut read = Read::new(ctx, cluster_view, admitted, goal);
-        read.durable = Some(Box::new(Durable { loggers, holders: Vec::new() }));
+        read.durable = Some(Box::new(Durable { loggers, moving_loggers: Vec::new(), holders: Vec::new() }));
         self.start_or_coalesce(ctx, read, false);
     }
 

@@ -39,9 +39,7 @@ impl Reads {
         let slot = (read.target.entry.id, read.target.token.slot());
         read.began_incomplete = !cluster_view.has_complete_data(slot, read.is_local);
         let mut candidates = read.order(cluster_view, &self.latencies);
-        if read.durable.is_some() {
-            candidates.sort_by_key(|node| read.is_logger(*node));
-        }
+        read.prefer_loggers(cluster_view, &mut candidates);
         read.quorum.set_candidates(candidates);
         if read.is_orphaned {
             return self.on_local_copy(
@@ -117,10 +115,15 @@ impl Reads {
             read.merged = state;
         }
         read.quorum.add_own(answer, read.has_value());
+        let unread_loggers = read.unread_loggers().count();
         if read.quorum.tracker.is_met() {
+            for _ in 0..unread_loggers {
+                read.ask_best(ctx, op);
+            }
             return self.on_quorum_met(ctx, cluster_view, op);
         }
-        for _ in 0..read.quorum.tracker.missing().max(read.unread_loggers().count() as u32) {
+        let missing = read.quorum.tracker.missing() as usize + read.moving_loggers().len();
+        for _ in 0..missing.max(unread_loggers) {
             read.ask_best(ctx, op);
         }
         // Occasionally probe the slowest replica, which would otherwise never be measured again.
@@ -312,7 +315,7 @@ impl Read {
         debug_assert!(self.quorum.awaited_since(to).is_some(), "the quorum has recorded the request");
         let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
         let unless = self.quorum.digest_of(ctx.config.node);
-        let as_fallback = !self.quorum.primaries.contains(&to);
+        let as_fallback = !self.reads_copy_of(to);
         let (plan, is_local, is_durable) = (ctx.plan, self.is_local, self.needs_stored_copies());
         ctx.send(to, Message::Read { plan, op, keyspace, key, unless, as_fallback, is_local, is_durable });
     }

@@ -30,7 +30,7 @@ use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::ring::{Overlap, Primaries, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
-use crate::model::quorum::{Need, Requirement, Scope};
+use crate::model::quorum::{Count, Need, Requirement, Scope};
 use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, Show};
 use crate::model::storage_key;
 use crate::model::version::{Digest, KeyState};
@@ -515,7 +515,28 @@ impl<W> Leg<W> {
 /// Returns what a scan needs of the primaries of a slot.
 fn requirement(place: &Placement, wanted: &ScanRequest, slot: Slot) -> Requirement {
     let own = place.ring.datacenter_of(place.own).unwrap_or_default();
-    wanted.need.among(place.replica_map(&wanted.entry).read_set(slot.first_token()), own)
+    let required = wanted.need.among(place.replica_map(&wanted.entry).read_set(slot.first_token()), own);
+    let successors = successors(place, wanted, slot);
+    if successors.is_empty() {
+        return required;
+    }
+    let replicas = [&required.primaries[..], &successors].concat();
+    Requirement::of_any(replicas.len() as u32, replicas.into())
+}
+
+/// Returns the replicas that the listing of a change feed reads besides the primaries: those that a move puts in the
+/// place of all local ones. The consumer is past their log entries, and no primary stays that would log a repair.
+fn successors(place: &Placement, wanted: &ScanRequest, slot: Slot) -> Vec<NodeId> {
+    if !wanted.gets_differing || wanted.need.count != Count::All {
+        return Vec::new();
+    }
+    let (replica_map, token) = (place.replica_map(&wanted.entry), slot.first_token());
+    let Some((others, _)) = replica_map.other_primaries(token) else { return Vec::new() };
+    let local = others.iter().copied().filter(|node| !place.is_remote(*node));
+    if local.clone().any(|node| replica_map.primaries(token).contains(&node)) {
+        return Vec::new();
+    }
+    local.filter(|node| place.is_reachable(*node)).collect()
 }
 
 /// Returns the reachable primaries in the order in which they are asked.
@@ -539,8 +560,9 @@ fn next_run(place: &Placement, wanted: &ScanRequest) -> (Range, Requirement) {
             Scope::Local => replica_map.read_set(overlap.first.first_token()).serving(own).primaries,
             Scope::Global | Scope::Each => overlap.read,
         };
-        others.len() == required.primaries.len()
-            && others.iter().all(|node| required.primaries.contains(node))
+        let successors = successors(place, wanted, overlap.first);
+        others.len() + successors.len() == required.primaries.len()
+            && others.iter().chain(&successors).all(|node| required.primaries.contains(node))
     };
     let last = replica_map.overlaps_between(slot, Slot(u16::MAX)).take_while(has_same_primaries).last();
     let end = storage_key::object_range(entry.id, last.map_or(slot, |overlap| overlap.last)).1;

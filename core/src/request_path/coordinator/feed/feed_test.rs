@@ -443,6 +443,28 @@ fn a_join_of_copied_operands_repeats_no_change() {
 }
 
 #[test]
+fn a_join_is_logged_once_a_rebuild_has_copied_its_keys() {
+    let mut cluster = with_feed(3, Settings::new(Policy::Lattice(named("join"))));
+    // The rebuild cannot copy the logs. A gap that it needs is appended before that, so no reset would follow.
+    cluster.holds = |_, message| matches!(message, Message::Log(..));
+    cluster.crash(1, true);
+    cluster.disks[1].clear();
+    cluster.boot(1);
+    cluster.run_for(20_000);
+    cluster.plugin_override = |call| matches!(call, PluginCall::Merge { .. }).then_some(MockReply::Hang);
+    // Only this node has the operands, like the only replica of a key.
+    cluster.isolate(1);
+    for value in ["a", "b"] {
+        cluster.wrote(1, Level::One, value, Basis::Unsaid);
+    }
+    let before = entries(&cluster, 1).len();
+    cluster.plugin_override = |_| None;
+    cluster.run_for(30_000);
+    assert!(cluster.nodes[1].is_rebuilding());
+    assert_eq!(entries(&cluster, 1).len(), before + 1);
+}
+
+#[test]
 fn a_down_node_delays_no_change() {
     let mut cluster = lww(3);
     let mut consumer = Consumer::after_listing(&mut cluster);
@@ -587,6 +609,36 @@ fn a_change_is_read_from_its_logger() {
     });
 }
 
+/// Returns a cluster whose only member is being replaced, and the successor, which alone has stored a write.
+fn with_write_on_successor() -> (Cluster, Consumer, usize) {
+    let mut cluster = lww(1);
+    write(&mut cluster, 0, 0..1);
+    let consumer = Consumer::after_listing(&mut cluster);
+    let successor = cluster.invite(0);
+    cluster.holds = |_, message| matches!(message, Message::Transfer(..));
+    commit(&mut cluster, 0, vec![Edit::Replace(name(0), name(successor))]);
+    cluster.run_for(1_000);
+    // This leaves what a write does whose batch fails on the primary.
+    let before = cluster.disks[0].clone();
+    write(&mut cluster, 0, 1..2);
+    cluster.disks[0].retain(|key, _| before.contains_key(key));
+    assert_eq!(entries(&cluster, successor).len(), 1);
+    (cluster, consumer, successor)
+}
+
+#[test]
+fn a_change_is_read_from_an_incoming_replica() {
+    for is_down in [false, true] {
+        let (mut cluster, mut consumer, successor) = with_write_on_successor();
+        if is_down {
+            write(&mut cluster, 0, 2..3);
+            cluster.crash(successor, true);
+        }
+        assert_eq!(consumer.follow(&mut cluster, 0).0, []);
+        assert_eq!(consumer.values.len(), 2, "{is_down}");
+    }
+}
+
 #[test]
 fn a_listing_reads_every_replica() {
     assert_detects(Mutant::FeedListsMajority, |mutant| {
@@ -596,6 +648,12 @@ fn a_listing_reads_every_replica() {
             consumer.values.len() == 1
         })
     });
+}
+
+#[test]
+fn a_listing_reads_the_successor_of_an_only_replica() {
+    let (mut cluster, ..) = with_write_on_successor();
+    assert_eq!(Consumer::after_listing(&mut cluster).values.len(), 2);
 }
 
 #[test]
