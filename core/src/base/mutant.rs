@@ -316,6 +316,8 @@ pub enum Mutant {
     ShowsStackedAttempts,
     /// The writes that follow the start of a network partition are not pinned.
     AttemptsUnpinned,
+    /// A document keeps no undo log during a network partition.
+    NoUndoLog,
     /// A put replaces versions that its coordinator has not received, and with them their pasts.
     ReplacesUnreceived,
     /// The writes of a document that was deleted and collected are taken for writes that have yet to arrive.

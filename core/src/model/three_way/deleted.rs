@@ -35,8 +35,8 @@ impl Deleted {
         for hidden in &pasts[values.len()..] {
             let attempt = &hidden.ancestors()[0].lineage;
             let is_followed = |value: &Past| {
-                matches!(value.ancestors()[0].lineage.era, Some(Era::Submitted { merge, .. })
-                    if attempt.dots.contains(merge) && !joined.contains(merge))
+                let lineage = &value.ancestors()[0].lineage;
+                lineage.starts_within(&attempt.dots) && !lineage.starts_within(&joined)
             };
             if values.iter().any(is_followed) {
                 deletes.push(attempt.clone());

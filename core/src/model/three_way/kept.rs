@@ -3,10 +3,12 @@
 use super::resends::may_count_twice;
 use super::steps::{Before, Rules};
 use super::work::Work;
-use super::{Place, Resends};
+use super::{Place, RESTORED_BYTES_MAX, Resends};
 use crate::base::id::Dot;
 use crate::model::version::{Ancestor, Lineage, Past, Siblings, StoredRequest};
-use std::collections::BTreeMap;
+use bytes::Bytes;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many of a trunk's earlier values are tried as the start.
 const STARTS_MAX: usize = 3;
@@ -26,6 +28,8 @@ pub(super) struct Kept<'a> {
     pub(super) without_base: Vec<Dot>,
     /// The work of all proofs, and of the search for proven steps.
     pub(super) work: Work,
+    /// Copies of those `pasts` whose values the search has had to restore.
+    pub(super) restored: RefCell<BTreeMap<usize, Past>>,
 }
 
 impl<'a> Kept<'a> {
@@ -40,14 +44,46 @@ impl<'a> Kept<'a> {
         let chains = (0..count).map(|version| chain(state, pasts, version, count, attempts)).collect();
         let requests = Vec::from_iter(state.requests());
         let abandoned = requests.iter().filter(|write| state.seen().contains(write.mark.dot()));
-        let abandoned = abandoned.map(|write| write.dot).collect();
+        let mut abandoned = Vec::from_iter(abandoned.map(|write| write.dot));
+        // Only recent attempts are listed, so the timestamps decide among the others.
+        let stored =
+            pasts.iter().flat_map(Past::ancestors).filter(|_| !attempts.is_empty() && state.lists_requests());
+        let stamps = BTreeMap::from_iter(stored.filter_map(|value| Some((value.dot?, value.stamp))));
+        for copies in attempts.iter() {
+            let open = copies.iter().filter(|dot| !abandoned.contains(dot));
+            let mut earlier = BTreeSet::from_iter(open.filter_map(|dot| Some((*stamps.get(dot)?, *dot))));
+            earlier.pop_last();
+            abandoned.extend(earlier.into_iter().map(|(_, dot)| dot));
+        }
         let without_base = pasts.iter().flat_map(Past::puts_without_base).collect();
         let work = Work::new(by_lineage.keys().map(|lineage| lineage.dots.spans().len()).max().unwrap_or(0));
-        Kept { state, pasts, by_lineage, chains, requests, abandoned, without_base, work }
+        Kept {
+            state,
+            pasts,
+            by_lineage,
+            chains,
+            requests,
+            abandoned,
+            without_base,
+            work,
+            restored: RefCell::default(),
+        }
     }
 
     pub(super) fn at(&self, (version, index): Place) -> &'a Ancestor {
         &self.pasts[version].ancestors()[index]
+    }
+
+    /// Returns the values before and after a write, if they are kept and within the budget of restored bytes.
+    pub(super) fn values_around(&self, write: Dot) -> Option<(Bytes, Bytes)> {
+        let version = self.pasts.iter().position(|past| past.indexes_around(write).is_some())?;
+        let mut restored = self.restored.borrow_mut();
+        if restored.values().map(Past::restored_bytes).sum::<usize>() > RESTORED_BYTES_MAX {
+            return None;
+        }
+        let past = restored.entry(version).or_insert_with(|| self.pasts[version].clone());
+        let (before, after) = past.indexes_around(write)?;
+        Some((past.value(before)?, past.value(after)?))
     }
 
     /// Finds the value with this lineage. It prefers the copy from which `version` was made, because copies differ
@@ -57,31 +93,52 @@ impl<'a> Kept<'a> {
         places.iter().find(|place| place.0 == version).or(places.first()).copied()
     }
 
-    /// Returns the values from which a replay can start: the trunk or, if it has `postponed` writes, its last values
-    /// before them. There are several if it has joined them since, and the steps of only one may be kept.
-    pub(super) fn starts(&self, trunk: usize, Rules { postponed, resends, .. }: Rules) -> Vec<Place> {
+    /// Returns the values from which a replay can start, best first: the trunk or, if it has `postponed` writes, its last
+    /// values before them. There are several if it has joined them since, and the steps of only one may be kept.
+    pub(super) fn starts(&self, trunk: usize, Rules { postponed, joined, resends, .. }: Rules) -> Vec<Place> {
         // The order of the writes before a document's creation does not matter.
         let deleted = self.pasts[trunk].deleted();
-        let postponed =
-            postponed.iter().filter(|dot| !deleted.is_some_and(|delete| delete.dots.contains(**dot)));
-        let is_early = |place| !postponed.clone().any(|dot| self.at(place).lineage.dots.contains(*dot));
-        let mut earliest = (trunk, 0);
-        if is_early(earliest) {
-            return vec![earliest];
-        }
-        let era = self.at(earliest).lineage.era;
-        let mut starts: Vec<Place> = Vec::new();
-        for &place in self.chains[trunk].iter().rev().filter(|place| self.at(**place).lineage.era == era) {
-            earliest = place;
-            let is_last =
-                || !starts.iter().any(|later| self.at(place).lineage.within(&self.at(*later).lineage));
-            if starts.len() < STARTS_MAX && is_early(place) && is_last() {
-                starts.push(place);
+        let has_live = |value: &Lineage, dot: Dot| {
+            value.dots.contains(dot) && !deleted.is_some_and(|delete| delete.dots.contains(dot))
+        };
+        let is_early = |value: &Lineage| !postponed.iter().any(|dot| has_live(value, *dot));
+        // An abandoned attempt in the start would take the place of its retry.
+        let has_lone_attempt = |value: &Lineage| {
+            let mut attempts = resends.only_copies_among(value, &self.abandoned);
+            attempts.any(|dot| joined.contains(&dot) && has_live(value, dot))
+        };
+        let mut starts = self.last_values(trunk, |value| is_early(value) && !has_lone_attempt(value));
+        for start in self.last_values(trunk, is_early) {
+            if !starts.contains(&start) {
+                starts.push(start);
             }
         }
-        // An abandoned attempt in the start would take the place of its retry.
-        starts.sort_by_key(|start| resends.has_only_copies_among(&self.at(*start).lineage, &self.abandoned));
-        if starts.is_empty() { vec![earliest] } else { starts }
+        if starts.is_empty() {
+            let era = self.at((trunk, 0)).lineage.era;
+            let earliest = self.chains[trunk].iter().find(|place| self.at(**place).lineage.era == era);
+            starts.push(earliest.copied().unwrap_or((trunk, 0)));
+        }
+        starts
+    }
+
+    /// Returns the latest of a trunk's values in its own era that meet a condition.
+    fn last_values(&self, trunk: usize, condition: impl Fn(&Lineage) -> bool) -> Vec<Place> {
+        let own = &self.at((trunk, 0)).lineage;
+        if condition(own) {
+            return vec![(trunk, 0)];
+        }
+        let mut found: Vec<Place> = Vec::new();
+        for &place in self.chains[trunk].iter().rev() {
+            let value = &self.at(place).lineage;
+            if found.len() < STARTS_MAX
+                && value.era == own.era
+                && !found.iter().any(|later| value.within(&self.at(*later).lineage))
+                && condition(value)
+            {
+                found.push(place);
+            }
+        }
+        found
     }
 
     /// Returns the merge of the latest versions within a lineage, like a virtual base in Git. Unlike their replay, it

@@ -7,11 +7,15 @@
 //! `steps` searches for them. See `docs/decisions/merging-at-write.md`.
 
 use super::steps::{self, Before, Plan, Step};
-use super::{Place, RESTORED_BYTES_MAX, last_dot};
+use super::{Place, RESTORED_BYTES_MAX, Resends, last_dot};
+use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
 use std::cmp::Reverse;
+
+/// The total size of the values through which one join may go back in undo logs. It does so on the event loop.
+const UNDONE_BYTES_MAX: usize = 64 << 20;
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
 pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Option<Base> {
@@ -32,11 +36,29 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
     }
     let mut pasts = Vec::from_iter(versions.into_iter().map(|(past, _)| past));
     pasts.extend(state.hidden().map(|(dot, version)| Past::of(*dot, version)));
-    let mut plans = steps::find(state, &pasts, mutant);
+    let resends = Resends::of(&pasts, mutant);
+    restore_copies(&mut pasts, state.values().count(), &resends);
+    let mut plans = steps::find(state, &pasts, &resends, mutant);
     let last = plans.pop()?;
     // Each plan has its own budget of restored bytes.
     let better = plans.into_iter().find_map(|plan| restore_plan(&mut pasts.clone(), plan));
     better.or_else(|| restore_plan(&mut pasts, last))
+}
+
+/// Makes each copy of an edit a step of its own, so that replay can leave it out. The first `count` pasts are those of
+/// the versions to join.
+fn restore_copies(pasts: &mut [Past], count: usize, resends: &Resends) {
+    let copies = Vec::from_iter(resends.iter().flatten().copied());
+    // A replay that goes back before one copy may pass any other, even one that all versions have.
+    let is_shared =
+        |copy: &Dot| pasts[..count].iter().all(|past| past.ancestors()[0].lineage.dots.contains(*copy));
+    if copies.iter().all(is_shared) {
+        return;
+    }
+    let mut bytes_left = UNDONE_BYTES_MAX;
+    for past in pasts {
+        past.restore_around(&copies, &mut bytes_left);
+    }
 }
 
 fn restore_plan(pasts: &mut [Past], plan: Plan) -> Option<Base> {

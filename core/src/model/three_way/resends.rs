@@ -74,10 +74,14 @@ impl Resends {
         self.0.iter().any(|copies| copies.contains(&write) && has_any(value, copies))
     }
 
-    /// Returns whether a value has some edit from none but these writes.
-    pub(super) fn has_only_copies_among(&self, value: &Lineage, writes: &[Dot]) -> bool {
+    /// Returns the copies of the edits that a value has from none but these writes.
+    pub(super) fn only_copies_among(&self, value: &Lineage, writes: &[Dot]) -> impl Iterator<Item = Dot> {
         let is_other = |copy: &Dot| value.dots.contains(*copy) && !writes.contains(copy);
-        self.0.iter().any(|copies| has_any(value, copies) && !copies.iter().any(is_other))
+        self.0
+            .iter()
+            .filter(move |copies| has_any(value, copies) && !copies.iter().any(is_other))
+            .flatten()
+            .copied()
     }
 
     /// Returns the copies of the edits that one of these versions has more than once.
@@ -156,7 +160,7 @@ pub(super) fn may_count_twice(state: &Siblings, inputs: &[&Lineage]) -> bool {
     inputs.iter().any(|input| !awaited.within(&input.dots))
 }
 
-fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {
+pub(super) fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {
     dots.iter().any(|dot| lineage.dots.contains(*dot))
 }
 

@@ -1,24 +1,65 @@
-//! Corrects a replay that has to apply an abandoned attempt in place of its retry (R19).
+//! Handles a replay that cannot wait for a retry before it passes the abandoned attempt (R19).
 //!
-//! A coordinator cannot know that a write will be retried elsewhere, so it may keep no values around it. A step with two
-//! such attempts leaves no room for a write that lies between their retries. That write is applied afterwards, but as
-//! the earlier side of its merge, so that it does not undo the second attempt.
+//! That happens if two retries have crossed, so that each follows the other's attempt. An attempt that has made the same
+//! change as its retry is then applied in its place. Any other is left out, and only the writes from before its retry
+//! may be applied until that has been.
+//!
+//! An attempt that has left its version's undo log must be applied too. A write that precedes the retry may then come
+//! after the attempt. It is applied as the earlier side of its merge, so that it does not undo the attempt.
 
-use super::Resends;
 use super::kept::Kept;
+use super::resends::{Resends, has_any};
 use super::steps::{Before, Plan};
 use crate::base::id::Dot;
-use crate::model::version::{DotSet, Lineage};
+use crate::model::version::{Ancestor, DotSet, Stamp};
+
+/// An abandoned attempt, and the retry that a replay has yet to reach.
+#[derive(Clone, Copy)]
+pub(super) struct Retried {
+    pub(super) attempt: Dot,
+    pub(super) retry: Dot,
+    pub(super) retried_at: Stamp,
+}
+
+impl Retried {
+    /// Returns `None` unless a version to join has the retry of this attempt.
+    pub(super) fn of(kept: &Kept, attempts: &Resends, attempt: Dot) -> Option<Retried> {
+        let (retry, value) = last_copy(kept, attempts.iter().find(|copies| copies.contains(&attempt))?)?;
+        let is_joined = (0..kept.chains.len()).any(|it| kept.at((it, 0)).lineage.dots.contains(retry));
+        is_joined.then_some(Retried { attempt, retry, retried_at: value.stamp })
+    }
+
+    /// Returns whether the kept values show that the two have made different changes.
+    pub(super) fn differs(&self, kept: &Kept) -> bool {
+        match (kept.values_around(self.attempt), kept.values_around(self.retry)) {
+            (Some(attempt), Some(retry)) => change(&attempt.0, &attempt.1) != change(&retry.0, &retry.1),
+            _ => false,
+        }
+    }
+}
+
+/// Returns the bytes that a write has removed, and those that it has put in their place. Both are whole words, so that a
+/// change from 1 to 2 differs from one from 11 to 12.
+fn change<'a>(mut before: &'a [u8], mut after: &'a [u8]) -> (&'a [u8], &'a [u8]) {
+    let is_boundary = |byte: &u8| !byte.is_ascii_alphanumeric();
+    let prefix = before.iter().zip(after).take_while(|(old, new)| old == new).count();
+    let start = before[..prefix].iter().rposition(is_boundary).map_or(0, |index| index + 1);
+    (before, after) = (&before[start..], &after[start..]);
+    let suffix = before.iter().rev().zip(after.iter().rev()).take_while(|(old, new)| old == new).count();
+    let end = before[before.len() - suffix..].iter().position(is_boundary).map_or(0, |index| suffix - index);
+    (&before[..before.len() - end], &after[..after.len() - end])
+}
 
 /// Marks the steps that come after an attempt, although its retry had seen them.
 pub(super) fn mark_late_steps(plan: &mut Plan, kept: &Kept, attempts: &Resends) {
     let start = &kept.at(plan.start).lineage;
     let mut reruns = Vec::new();
-    for copies in attempts.iter() {
-        let Some((retry, seen_by_retry)) = last_copy(kept, copies) else { continue };
-        let has_copy = |value: &Lineage| copies.iter().any(|dot| value.dots.contains(*dot));
+    for copies in attempts.iter().filter(|copies| !copies.iter().any(|dot| plan.left_out.contains(dot))) {
+        let Some((retry, Ancestor { lineage: seen_by_retry, .. })) = last_copy(kept, copies) else {
+            continue;
+        };
         let values = [start].into_iter().chain(plan.steps.iter().map(|step| &kept.at(step.after).lineage));
-        let Some((next_step, applied)) = values.enumerate().find(|(_, value)| has_copy(value)) else {
+        let Some((next_step, applied)) = values.enumerate().find(|(_, value)| has_any(value, copies)) else {
             continue;
         };
         if applied.dots.contains(retry) {
@@ -45,11 +86,10 @@ pub(super) fn mark_late_steps(plan: &mut Plan, kept: &Kept, attempts: &Resends) 
     }
 }
 
-/// Returns the dot and lineage of an edit's last kept copy. Only recent attempts are known to be abandoned, so the
-/// timestamps decide among the others.
-fn last_copy<'a>(kept: &Kept<'a>, copies: &[Dot]) -> Option<(Dot, &'a Lineage)> {
+/// Returns the dot and value of an edit's last kept copy.
+fn last_copy<'a>(kept: &Kept<'a>, copies: &[Dot]) -> Option<(Dot, &'a Ancestor)> {
     let is_candidate = |dot: Dot| copies.contains(&dot) && !kept.abandoned.contains(&dot);
-    let values = kept.pasts.iter().flat_map(|past| past.ancestors()).filter(|value| value.has_value);
-    let last = values.filter(|value| value.dot.is_some_and(is_candidate)).max_by_key(|value| value.stamp)?;
-    Some((last.dot?, &last.lineage))
+    let mut values = kept.pasts.iter().flat_map(|past| past.ancestors()).filter(|value| value.has_value);
+    let last = values.find(|value| value.dot.is_some_and(is_candidate))?;
+    Some((last.dot?, last))
 }

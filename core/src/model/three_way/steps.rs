@@ -31,11 +31,13 @@ pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     /// Whether an attempt takes the place of a retry that had seen more writes, and so may have made another change.
     pub(super) displaces_retry: bool,
+    /// The attempts that are passed before their retries, although the writes in between may have built on them.
+    pub(super) left_out: Vec<Dot>,
 }
 
 impl Plan {
     pub(super) fn is_guess(&self) -> bool {
-        self.displaces_retry || self.steps.iter().any(|step| step.is_guess)
+        self.displaces_retry || !self.left_out.is_empty() || self.steps.iter().any(|step| step.is_guess)
     }
 }
 
@@ -87,8 +89,7 @@ pub(super) struct Rules<'a> {
 /// Returns the ways to join the versions, best first. A guess can follow an exact plan, whose values may be too large to
 /// restore. `pasts` are those of the state's values, in the order in which they are joined, followed by those of its
 /// hidden versions.
-pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> Vec<Plan> {
-    let resends = Resends::of(pasts, mutant);
+pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends, mutant: Option<Mutant>) -> Vec<Plan> {
     let attempts = resends.with_attempts(state, mutant);
     let kept = Kept::of(state, pasts, &attempts);
     let versions = Vec::from_iter((0..kept.chains.len()).map(|version| &kept.at((version, 0)).lineage));
@@ -101,8 +102,7 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], mutant: Option<Mutant>) -> 
     }
     let (copies, joined) = (attempts.unjoined(&holders), attempts.joined(&versions));
 
-    let basic =
-        Rules { resends: &resends, postponed: &[], joined: &[], accepts: Accepts::Joins, deleted: None };
+    let basic = Rules { resends, postponed: &[], joined: &[], accepts: Accepts::Joins, deleted: None };
     let mut trunks = Vec::from_iter(0..versions.len().min(TRUNKS_MAX));
     // Nodes of earlier protocols know only the basic rule, and all nodes must get the same result.
     if !state.lists_requests() {

@@ -3,6 +3,7 @@
 use super::Place;
 use super::deleted::Deleted;
 use super::kept::{Kept, chain};
+use super::retries::Retried;
 use super::runs::History;
 use super::steps::{Accepts, Before, Plan, Rules, Step};
 use super::work::Work;
@@ -22,6 +23,8 @@ struct Ready {
     /// Whether the result has all its edits from other writes.
     is_duplicate: bool,
     is_postponed: bool,
+    /// Whether it follows an attempt that was left out, and must wait because the retry is the earlier write.
+    awaits_retry: bool,
 }
 
 /// The search for the steps that one trunk lacks.
@@ -34,12 +37,22 @@ pub(super) struct Replay<'a> {
     lineage: Lineage,
     /// The other eras that count as part of the result, because their history was deleted.
     skipped_eras: Vec<Option<Era>>,
+    /// The attempts in `lineage` that were not applied, so that their retries must be.
+    left_out: Vec<Retried>,
 }
 
 impl<'a> Replay<'a> {
     fn new(kept: &'a Kept<'a>, rules: Rules<'a>, start: Place) -> Replay<'a> {
         let lineage = kept.at(start).lineage.clone();
-        Replay { kept, rules, start, steps: Vec::new(), lineage, skipped_eras: Vec::new() }
+        Replay {
+            kept,
+            rules,
+            start,
+            steps: Vec::new(),
+            lineage,
+            skipped_eras: Vec::new(),
+            left_out: Vec::new(),
+        }
     }
 
     /// Returns the steps that add all other versions to this trunk, if they are kept.
@@ -54,17 +67,21 @@ impl<'a> Replay<'a> {
             let before = self.lineage.clone();
             unjoined.retain(|version| !self.join(*version));
             if unjoined.is_empty() {
-                return Some(Plan { start: self.start, steps: self.steps, displaces_retry: false });
+                let left_out = Vec::from_iter(self.left_out.iter().map(|it| it.attempt));
+                return Some(Plan { start: self.start, steps: self.steps, displaces_retry: false, left_out });
             }
             if self.lineage != before {
                 continue;
             }
             // The writes after a delete may precede a postponed copy too.
             let postponed = self.best_postponed(&unjoined);
-            match self.next_skip(&unjoined, postponed.as_ref()) {
-                Some(lineage) => self.skip_to(lineage),
-                None => self.take(postponed?),
+            if let Some(lineage) = self.next_skip(&unjoined, postponed.as_ref().map(|(ready, _)| ready)) {
+                self.skip_to(lineage);
+                continue;
             }
+            let (ready, left_out) = postponed?;
+            self.left_out.extend(left_out);
+            self.take(Ready { is_duplicate: ready.is_duplicate || left_out.is_some(), ..ready });
         }
         None
     }
@@ -83,12 +100,32 @@ impl<'a> Replay<'a> {
         false
     }
 
-    /// Chooses among the next steps of these versions. A copy that cannot be separated from other writes must be the
-    /// one that is applied. Otherwise it is the retry, whose result its client was told.
-    fn best_postponed(&self, versions: &[usize]) -> Option<Ready> {
-        versions.iter().filter_map(|version| self.next_postponed(*version)).max_by_key(|ready| {
-            (!ready.is_one_edit, !self.is_abandoned(ready), self.kept.at(ready.step.after).stamp)
-        })
+    /// Chooses among the next steps of these versions, and returns its attempt too if that is to be left out.
+    ///
+    /// A copy that cannot be separated from other writes must be the one that is applied. Otherwise it is the retry, whose
+    /// result its client was told. If only abandoned attempts are ready, their retries have crossed (see `retries`).
+    fn best_postponed(&self, versions: &[usize]) -> Option<(Ready, Option<Retried>)> {
+        let mut steps = Vec::from_iter(versions.iter().filter_map(|version| self.next_postponed(*version)));
+        let rank = |ready: &Ready| (!ready.awaits_retry, !ready.is_one_edit, !self.is_abandoned(ready));
+        let best = steps.iter().map(rank).max()?;
+        steps.retain(|ready| rank(ready) == best);
+        steps.sort_by_key(|ready| self.kept.at(ready.step.after).stamp);
+
+        let mut attempts = Vec::new();
+        while let Some(ready) = steps.pop() {
+            let dot =
+                self.kept.at(ready.step.after).dot.filter(|_| ready.is_one_edit && self.is_abandoned(&ready));
+            match dot.and_then(|dot| Retried::of(self.kept, self.rules.resends, dot)) {
+                Some(retried) => attempts.push((ready, retried)),
+                None => return Some((ready, None)),
+            }
+        }
+        // The other attempts can wait for the earliest retry. The latest retry lets the most writes pass its attempt.
+        attempts.sort_by_key(|(_, retried)| retried.retried_at);
+        match attempts.iter().position(|(_, retried)| !retried.differs(self.kept)) {
+            Some(index) => Some((attempts.swap_remove(index).0, None)),
+            None => attempts.pop().map(|(ready, retried)| (ready, Some(retried))),
+        }
     }
 
     /// Returns a version's next step. If it has joined several copies, an abandoned one gives way to the others.
@@ -193,8 +230,16 @@ impl<'a> Replay<'a> {
         }
         let added = ancestor.lineage.dots.minus(&common.dots);
         let is_one_edit = is_own_edit(ancestor, &added);
-        let is_duplicate = self.rules.resends.would_repeat(&common, &self.lineage, &ancestor.lineage);
-        if is_duplicate && !is_one_edit && !self.has_copies_of(&added) {
+        let mut applied = self.lineage.clone();
+        let mut awaits_retry = false;
+        for Retried { attempt, retry, retried_at } in &self.left_out {
+            applied.dots = applied.dots.minus(&DotSet::only(*attempt));
+            awaits_retry |= !self.lineage.dots.contains(*retry)
+                && ancestor.lineage.dots.contains(*attempt)
+                && ancestor.stamp >= *retried_at;
+        }
+        let is_duplicate = self.rules.resends.would_repeat(&common, &applied, &ancestor.lineage);
+        if is_duplicate && !is_one_edit && !self.has_copies_of(&applied, &added) {
             return None;
         }
         let lacks_base = !is_duplicate && self.kept.without_base.iter().any(|dot| added.contains(*dot));
@@ -230,17 +275,17 @@ impl<'a> Replay<'a> {
         {
             return None;
         }
-        let is_postponed = !is_duplicate
-            && self.rules.postponed.iter().chain(self.rules.joined).any(|dot| added.contains(*dot));
-        Some(Ready { step, is_one_edit, is_duplicate, is_postponed })
+        let is_copy = self.rules.postponed.iter().chain(self.rules.joined).any(|dot| added.contains(*dot));
+        let is_postponed = !is_duplicate && (is_copy || awaits_retry);
+        Some(Ready { step, is_one_edit, is_duplicate, is_postponed, awaits_retry })
     }
 
     /// Returns whether the result has another copy of each of these writes, as when a node that was cut off has stored
     /// several attempts in a row.
-    fn has_copies_of(&self, writes: &DotSet) -> bool {
+    fn has_copies_of(&self, result: &Lineage, writes: &DotSet) -> bool {
         let mut rest = writes.clone();
         for write in &self.kept.requests {
-            if rest.contains(write.dot) && self.rules.resends.has_copy(&self.lineage, write.dot) {
+            if rest.contains(write.dot) && self.rules.resends.has_copy(result, write.dot) {
                 rest = rest.minus(&write.span());
             }
         }

@@ -53,7 +53,7 @@ impl Lineage {
     }
 
     /// Returns whether the lineage starts from a value that was merged into one of these writes.
-    pub(super) fn starts_within(&self, dots: &DotSet) -> bool {
+    pub(crate) fn starts_within(&self, dots: &DotSet) -> bool {
         matches!(self.era, Some(Era::Submitted { merge, .. }) if dots.contains(merge))
     }
 

@@ -37,6 +37,7 @@ mod seen_requests;
 pub mod siblings;
 mod stamp;
 mod state;
+mod undo;
 mod validation;
 
 pub use acceptor::{Acceptor, Ballot};
@@ -63,4 +64,5 @@ pub use seen_requests::SeenRequests;
 pub use siblings::Siblings;
 pub use stamp::{Clock, SKEW_MS_MAX, Stamp};
 pub use state::{Content, Digest, KeyState, Kind, Receipt, Version};
+pub(crate) use undo::UndoLog;
 pub use validation::{EffectiveStatus, REASON_BYTES_MAX, ValidationStatus};

@@ -1,7 +1,7 @@
 //! The earlier values that a version keeps, so that a three-way merge can find a common ancestor.
 //!
 //! ```text
-//!   past      header? │ ancestors │ (128, the stamp of the newest dropped join)?
+//!   past      header? │ ancestors │ (128, the stamp of the newest dropped join, undo logs)?
 //!   header    flags │ the version's own edit? │ its own pin? │ the edits that it contains      if it merges at write
 //!   ancestor  flags │ lineage │ stamp │ dot? │ content type? │ (reference, delta)? │ edit? │ pin?
 //! ```
@@ -12,7 +12,7 @@
 
 use super::codec::{put_dot, put_stamp, read_dot};
 use super::context::read_stamp;
-use super::{DotSet, EDITS_MAX, EditId, Edits, Lineage, Requests, Stamp, Version};
+use super::{DotSet, EDITS_MAX, EditId, Edits, Lineage, Requests, Stamp, UndoLog, Version};
 use crate::base::delta;
 use crate::base::id::{Dot, Millis};
 use crate::base::limits::VALUE_BYTES_MAX;
@@ -101,6 +101,8 @@ pub struct Past {
     pub(crate) edits: Edits,
     /// What [`Past::dropped_join`] returns, if the version has recorded it.
     pub(crate) recorded_join: Option<Stamp>,
+    /// Only a version that has recorded a join can have these.
+    pub(crate) undo_logs: Vec<UndoLog>,
 }
 
 impl Past {
@@ -113,6 +115,7 @@ impl Past {
             restored_bytes: 0,
             edits: Edits::default(),
             recorded_join: None,
+            undo_logs: Vec::new(),
         }
     }
 
@@ -141,6 +144,9 @@ impl Past {
             let Ok(flags) = reader.u8("ancestor flags") else { break };
             if flags == DROPPED_JOIN {
                 past.recorded_join = read_stamp(&mut reader).ok();
+                while let (Ok(start), Ok(entries)) = (read_dot(&mut reader), reader.bytes("undo log")) {
+                    past.undo_logs.push(UndoLog { start, entries });
+                }
                 break;
             }
             let Ok((ancestor, delta)) = read_ancestor(&mut reader, flags, past.ancestors.len()) else {
@@ -237,7 +243,11 @@ impl Past {
 
     /// Appends an ancestor. Passing its `value` saves restoring it later.
     pub(crate) fn push(&mut self, ancestor: Ancestor, delta: Option<(usize, Bytes)>, value: Option<Bytes>) {
-        debug_assert_eq!(ancestor.has_value, delta.is_some(), "each value has a delta");
+        debug_assert_eq!(
+            ancestor.has_value,
+            delta.is_some() || value.is_some(),
+            "each value can be restored"
+        );
         self.ancestors.push(ancestor);
         self.deltas.push(delta);
         self.values.push(value);
@@ -282,6 +292,10 @@ impl Past {
         if let Some(stamp) = self.recorded_join {
             buffer.put_u8(DROPPED_JOIN);
             put_stamp(&mut buffer, stamp);
+            for log in &self.undo_logs {
+                put_dot(&mut buffer, log.start);
+                buffer.bytes(&log.entries);
+            }
         }
         buffer.freeze()
     }

@@ -43,11 +43,25 @@ impl Siblings {
         }));
         let has_unreceived = remaining.iter().any(|candidate| !candidate.unreceived.is_empty());
         if remaining.len() > 1 && (has_unreceived || self.repeats_request_of(&remaining)) {
+            // A retry may have made another change than its abandoned attempt, so replay should get to choose it.
+            let can_replay = remaining.iter().all(|candidate| candidate.can_replay_with(&remaining[0]));
             redundant.extend(remove(&mut remaining, |candidate, others| {
-                candidate.adds_only(self, others, |compared, mark| self.has_attempt_in(compared, mark))
+                candidate.adds_only(self, others, |compared, mark| {
+                    self.has_attempt_in(compared, mark) && !(can_replay && self.is_live_retry(mark))
+                })
             }));
         }
         redundant
+    }
+
+    /// Returns whether this is the last of several attempts, and no replaced delete has seen any of them.
+    fn is_live_retry(&self, mark: RequestMark) -> bool {
+        self.seen().has_retry_of(mark) && !self.seen().contains(mark.dot()) && !self.lists_as_deleted(mark)
+    }
+
+    fn lists_as_deleted(&self, mark: RequestMark) -> bool {
+        self.requests()
+            .any(|write| write.kind == WriteKind::Deleted && write.mark.request() == mark.request())
     }
 
     /// Returns whether one of these versions descends from an attempt of the request with this mark.
@@ -96,6 +110,14 @@ impl<'a> Candidate<'a> {
             unreceived: version.unreceived_requests(),
             collected: state.collected_original(version),
         }
+    }
+
+    /// Returns whether the version is a document of the same era as `other`, and awaits no writes.
+    fn can_replay_with(&self, other: &Candidate) -> bool {
+        self.version.defers_era()
+            && self.version.content.value().is_some()
+            && self.lineage.era == other.lineage.era
+            && self.version.unreceived().is_none_or(DotSet::is_empty)
     }
 
     /// Returns whether the version is a duplicate attempt or a write-back, and all its edits that `others` lack are
@@ -159,10 +181,7 @@ impl<'a> Candidate<'a> {
     fn is_deleted(&self, state: &Siblings, others: &[&Candidate]) -> bool {
         let Some(mark) = self.version.request else { return false };
         let deletes = Vec::from_iter(others.iter().copied().filter(|other| other.version.is_delete()));
-        state.has_attempt_in(&deletes, mark)
-            || state
-                .requests()
-                .any(|write| write.kind == WriteKind::Deleted && write.mark.request() == mark.request())
+        state.has_attempt_in(&deletes, mark) || state.lists_as_deleted(mark)
     }
 }
 

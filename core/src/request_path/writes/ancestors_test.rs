@@ -147,8 +147,8 @@ fn replay_leaves_out_a_retry() {
 }
 
 #[test]
-fn inseparable_resend_stays_unresolved() {
-    assert!(is_lost(&mut resend_across_partition(None)));
+fn replay_leaves_out_an_unmarked_resend() {
+    assert_eq!(merged(&mut resend_across_partition(None)), "milk x");
 }
 
 #[test]

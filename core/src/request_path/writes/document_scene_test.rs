@@ -238,6 +238,15 @@ impl Scene {
         }
     }
 
+    /// Rewrites a field with so much text that earlier values leave the undo log too, and then removes it.
+    pub(super) fn fill_undo_log(&mut self, node: usize) {
+        for round in 0..4u8 {
+            let text = String::from_iter((0..=255).map(|part| blake3::hash(&[round, part]).to_string()));
+            self.update(node, &format!("text={text}"));
+        }
+        self.update(node, "text=");
+    }
+
     pub(super) fn delete(&mut self, node: usize) -> Operation {
         let basis = Basis::Context(self.read(node).context);
         let delete = Operation::Delete { basis, request_id: self.request_id() };

@@ -459,11 +459,8 @@ fn joined_attempts_are_left_out_together() {
 fn attempt_outlasts_large_rewrites() {
     check(merge_at_write(), "card=1 id=1", &[Mutant::AttemptsUnpinned], |scene, [a, b, _]| {
         retry_after_payment(scene, a, b);
-        for round in 0..4u8 {
-            let text = String::from_iter((0..80).map(|part| blake3::hash(&[round, part]).to_string()));
-            scene.update(a, &format!("text={text}"));
-        }
-        scene.update(a, "status= text=");
+        scene.fill_undo_log(a);
+        scene.update(a, "status=");
     });
 }
 

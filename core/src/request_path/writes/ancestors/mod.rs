@@ -9,12 +9,14 @@
 //!    that descend from one of them.
 //! 4. The newest values.
 //! 5. The first values from after a primary was last heard. Their clients may have retried them on its side.
+//! 6. The values at which an undo log starts (see `undo`).
 //!
 //! A put never waits or fails for lack of an ancestor.
 
 mod lineage;
 mod past;
 mod requests;
+mod undo;
 
 use super::shown_values::ShownValues;
 use super::{Change, Write, pins};
@@ -150,7 +152,7 @@ impl Write {
 
         let mut own = Ancestor {
             lineage,
-            dot: None,
+            dot: Some(issued.dot),
             stamp: issued.stamp,
             content_type: None,
             has_value: true,
@@ -204,6 +206,10 @@ impl Write {
         for until in heard {
             order.extend(during_failover(&candidates, until, count).rev());
         }
+        let logs = undo::inherited(&pasts, &read);
+        for log in &logs {
+            order.extend(candidates.iter().position(|(ancestor, _)| ancestor.dot == Some(log.start)));
+        }
 
         let mut past =
             keep(Past::alone(own, Some(value.clone())), &mut pasts, &candidates, order, value.len());
@@ -212,6 +218,14 @@ impl Write {
             // A client's own merge of siblings is a join that no version keeps.
             past.recorded_join =
                 Some(if lacks_base { issued.stamp } else { dropped_join(&past, &pasts, &seen, &read) });
+            // A busy key drops values before the failure detector suspects a silent primary.
+            let heard_at = self.all_heard_at(ctx, membership);
+            let is_unanswered =
+                candidates.iter().nth_back(count).is_some_and(|(it, _)| it.stamp.millis > heard_at.0);
+            let connected_for_ms = self.connected_for_ms(ctx, cluster_view).filter(|_| !is_unanswered);
+            if !mutant!(ctx, NoUndoLog) {
+                undo::keep(&mut past, logs, (issued.dot, value.len()), wall, connected_for_ms);
+            }
         }
         let encoded = past.encode();
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
