@@ -8,6 +8,7 @@ use super::runs::History;
 use super::steps::{Accepts, Before, Plan, Rules, Step};
 use super::work::Work;
 use crate::model::version::{Ancestor, DotSet, Era, Lineage};
+use std::borrow::Cow;
 
 /// How often the versions are gone through. A step may depend on one that comes later in the order, and each edit with
 /// several copies takes up to two passes.
@@ -128,17 +129,20 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Returns a version's next step. If it has joined several copies, an abandoned one gives way to the others.
+    /// Returns a version's next step. If it has joined several copies, an abandoned one gives way to the others, and a
+    /// write that awaits a retry to all.
     fn next_postponed(&self, version: usize) -> Option<Ready> {
-        let mut steps = self.kept.chains[version].iter().filter_map(|after| self.step_to(version, *after));
-        let first = steps.next()?;
-        if first.is_one_edit
-            && self.is_abandoned(&first)
-            && let Some(retry) = steps.find(|ready| ready.is_one_edit && !self.is_abandoned(ready))
-        {
-            return Some(retry);
+        let (mut abandoned, mut waiting) = (None, None);
+        for ready in self.kept.chains[version].iter().filter_map(|after| self.step_to(version, *after)) {
+            if ready.awaits_retry {
+                waiting.get_or_insert(ready);
+            } else if ready.is_one_edit && self.is_abandoned(&ready) {
+                abandoned.get_or_insert(ready);
+            } else if ready.is_one_edit || abandoned.is_none() {
+                return Some(ready);
+            }
         }
-        Some(first)
+        abandoned.or(waiting)
     }
 
     fn is_abandoned(&self, ready: &Ready) -> bool {
@@ -230,10 +234,10 @@ impl<'a> Replay<'a> {
         }
         let added = ancestor.lineage.dots.minus(&common.dots);
         let is_one_edit = is_own_edit(ancestor, &added);
-        let mut applied = self.lineage.clone();
+        let mut applied = Cow::Borrowed(&self.lineage);
         let mut awaits_retry = false;
         for Retried { attempt, retry, retried_at } in &self.left_out {
-            applied.dots = applied.dots.minus(&DotSet::only(*attempt));
+            applied.to_mut().dots = applied.dots.minus(&DotSet::only(*attempt));
             awaits_retry |= !self.lineage.dots.contains(*retry)
                 && ancestor.lineage.dots.contains(*attempt)
                 && ancestor.stamp >= *retried_at;

@@ -144,8 +144,8 @@ impl Past {
             let Ok(flags) = reader.u8("ancestor flags") else { break };
             if flags == DROPPED_JOIN {
                 past.recorded_join = read_stamp(&mut reader).ok();
-                while let (Ok(start), Ok(entries)) = (read_dot(&mut reader), reader.bytes("undo log")) {
-                    past.undo_logs.push(UndoLog { start, entries });
+                while let Ok(log) = UndoLog::read(&mut reader) {
+                    past.undo_logs.push(log);
                 }
                 break;
             }
@@ -293,8 +293,7 @@ impl Past {
             buffer.put_u8(DROPPED_JOIN);
             put_stamp(&mut buffer, stamp);
             for log in &self.undo_logs {
-                put_dot(&mut buffer, log.start);
-                buffer.bytes(&log.entries);
+                log.put(&mut buffer);
             }
         }
         buffer.freeze()

@@ -4,17 +4,18 @@
 //! ancestor would make every put decode hundreds of lineages. A log instead stays encoded until a join needs it.
 //!
 //! ```text
-//!   per earlier value, newest first:  writer │ dot? │ length of its span │ age in ms │ logical time │ delta
+//!   log    start │ time of the outage │ an entry for each earlier value, newest first
+//!   entry  writer │ dot? │ length of its span │ age in ms │ logical time │ delta
 //! ```
 //!
 //! Each entry describes the parent of the value before it, and the first that of the log's `start`.
 
-use super::codec::put_dot;
+use super::codec::{put_dot, read_dot};
 use super::{Ancestor, DotSet, EDITS_MAX, Lineage, Past, Stamp, StoredEdit};
 use crate::base::delta;
 use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::limits::VALUE_BYTES_MAX;
-use crate::base::wire::{Writer, take_array, take_varint};
+use crate::base::wire::{Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// The maximum number of values that one past gains from its logs: two for each of 64 attempts.
@@ -31,25 +32,39 @@ const NO_WRITER: u8 = 2;
 pub(crate) struct UndoLog {
     /// The write of that value.
     pub(crate) start: Dot,
+    /// The time of the last write during which one of the key's nodes was out of reach.
+    pub(crate) outage_at: Millis,
     pub(crate) entries: Bytes,
 }
 
 impl UndoLog {
-    /// Drops the oldest entries beyond `bytes_max`, and those whose edit ids no version can still have. Returns when the
-    /// oldest remaining value was written, given the stamp of `start`.
-    pub(crate) fn truncate(&mut self, bytes_max: usize, start: Stamp) -> Millis {
-        let (mut rest, mut length, mut oldest) = (&self.entries[..], 0, start.millis);
+    pub(super) fn put(&self, buffer: &mut BytesMut) {
+        put_dot(buffer, self.start);
+        buffer.varint(self.outage_at.0);
+        buffer.bytes(&self.entries);
+    }
+
+    pub(super) fn read(reader: &mut Reader) -> Result<UndoLog, Malformed> {
+        let (start, outage_at) = (read_dot(reader)?, Millis(reader.varint("undo log")?));
+        Ok(UndoLog { start, outage_at, entries: reader.bytes("undo log")? })
+    }
+
+    /// Keeps the entries that undo the writes after `since`, as far as they fit in `bytes_max` and a version can have
+    /// their edit ids. Returns the time of the oldest of those writes, given that of `start`.
+    pub(crate) fn truncate(&mut self, bytes_max: usize, start: Millis, since: Millis) -> Option<Millis> {
+        let (mut rest, mut length) = (&self.entries[..], 0);
+        let (mut next, mut oldest) = (start, None);
         for _ in 0..EDITS_MAX {
             let Some(entry) = Entry::take(&mut rest) else { break };
             let end = self.entries.len() - rest.len();
-            if end > bytes_max {
+            if end > bytes_max || next <= since {
                 break;
             }
-            length = end;
-            oldest = oldest.wrapping_sub(entry.age_ms);
+            (length, oldest) = (end, Some(next));
+            next = Millis(next.0.wrapping_sub(entry.age_ms));
         }
         self.entries.truncate(length);
-        Millis(oldest)
+        oldest
     }
 }
 
@@ -147,10 +162,21 @@ impl Past {
         Some((self.parent_of(after)?, after))
     }
 
-    /// Returns the entries that lead back from the version itself through its kept parents. If they reach the start of
-    /// an `inherited` log, they take that over.
-    pub(crate) fn undo_entries(&mut self, inherited: &mut Vec<UndoLog>) -> Bytes {
-        let (mut buffer, mut child) = (BytesMut::new(), 0);
+    /// Returns the newest value from after `since` that the version descends from, and whose parent is not kept.
+    pub(crate) fn last_without_parent(&self, since: Millis) -> Option<&Ancestor> {
+        let mut index = 0;
+        while self.ancestors()[index].stamp.millis > since.0 {
+            let Some(parent) = self.parent_of(index) else { return Some(&self.ancestors()[index]) };
+            index = parent;
+        }
+        None
+    }
+
+    /// Returns the log that leads back from the version itself through its kept parents. If it reaches the start of an
+    /// `inherited` log, it takes that over.
+    pub(crate) fn undo_log(&mut self, inherited: &mut Vec<UndoLog>) -> Option<UndoLog> {
+        let start = self.ancestors()[0].dot?;
+        let (mut buffer, mut child, mut outage_at) = (BytesMut::new(), 0, Millis(0));
         while let Some(parent) = self.parent_of(child) {
             // Such a put is pinned, and an entry could not mark it.
             if self.ancestors()[parent].edit.is_some_and(|edit| edit.lacks_base) {
@@ -165,26 +191,26 @@ impl Past {
             if let Some(log) =
                 inherited.iter().position(|log| Some(log.start) == self.ancestors()[parent].dot)
             {
-                buffer.put_slice(&inherited.remove(log).entries);
+                let log = inherited.remove(log);
+                buffer.put_slice(&log.entries);
+                outage_at = log.outage_at;
                 break;
             }
             child = parent;
         }
-        buffer.freeze()
+        Some(UndoLog { start, outage_at, entries: buffer.freeze() })
     }
 
-    /// Adds the values before and after each of these writes, as far as the undo logs have them. The size of every value
-    /// on the way is taken from `bytes_left`. The past cannot be encoded afterwards.
+    /// Adds the values before and after each of these writes, and the joins that follow them, as far as the undo logs have
+    /// them. The size of every value on the way is taken from `bytes_left`. The past cannot be encoded afterwards.
     pub(crate) fn restore_around(&mut self, writes: &[Dot], bytes_left: &mut usize) {
         let length_max = self.ancestors().len() + RESTORED_MAX;
         for log in std::mem::take(&mut self.undo_logs) {
-            let mut missing = writes.to_vec();
-            missing.retain(|write| self.indexes_around(*write).is_none());
-            self.restore_from(&log, &missing, length_max, bytes_left);
+            self.restore_from(&log, writes, length_max, bytes_left);
         }
     }
 
-    /// Returns `None` if the log or a budget ends before the oldest of the writes.
+    /// Returns `None` if a delta is malformed, or a budget ends.
     fn restore_from(
         &mut self,
         log: &UndoLog,
@@ -193,30 +219,79 @@ impl Past {
         bytes_left: &mut usize,
     ) -> Option<()> {
         let start = self.index_of(log.start)?;
-        let (mut child, mut child_value) = (self.ancestors()[start].clone(), None);
-        let mut entries = &log.entries[..];
-        while writes.iter().any(|write| child.lineage.dots.contains(*write))
-            && self.ancestors().len() < length_max
+        let is_write = |value: &Ancestor| value.dot.is_some_and(|dot| writes.contains(&dot));
+        // Reading entries is cheap, so deltas are applied only as far as the log has a value that is needed.
+        let (mut child, mut entries) = (self.ancestors()[start].clone(), &log.entries[..]);
+        let mut steps = Vec::new();
+        while steps.len() < EDITS_MAX
+            && writes.iter().any(|write| child.lineage.dots.contains(*write))
+            && let Some(entry) = Entry::take(&mut entries)
+            && let Some(parent) = entry.parent_of(&child)
         {
-            let entry = Entry::take(&mut entries)?;
-            let parent = entry.parent_of(&child)?;
-            let after = child_value.or_else(|| self.value(start))?;
-            let before = delta::apply(&after, entry.delta, VALUE_BYTES_MAX)?;
-            *bytes_left = bytes_left.checked_sub(before.len())?;
-            if writes.iter().any(|write| child.dot == Some(*write) || parent.dot == Some(*write)) {
-                self.add_restored(parent.clone(), before.clone());
+            let is_wanted = (is_write(&child) || is_write(&parent) || parent.dot.is_none())
+                && self.ancestors().iter().all(|kept| kept.lineage != parent.lineage);
+            steps.push((entry.delta, is_wanted.then(|| parent.clone())));
+            child = parent;
+        }
+        let last = steps.iter().rposition(|(_, wanted)| wanted.is_some())?;
+
+        let mut value = self.value(start)?;
+        for (delta, wanted) in steps.drain(..=last) {
+            if *bytes_left == 0 || self.ancestors().len() >= length_max {
+                return None;
             }
-            (child, child_value) = (parent, Some(before));
+            value = delta::apply(&value, delta, VALUE_BYTES_MAX)?;
+            *bytes_left = bytes_left.saturating_sub(value.len());
+            if let Some(ancestor) = wanted {
+                self.add_restored(ancestor, value.clone());
+            }
         }
         Some(())
     }
 
     fn add_restored(&mut self, mut ancestor: Ancestor, value: Bytes) {
-        if self.ancestors().iter().any(|kept| kept.lineage == ancestor.lineage) {
-            return;
-        }
         let listed = self.edits.iter().find(|edit| Some(edit.dot) == ancestor.dot);
         ancestor.edit = ancestor.edit.zip(listed).map(|(edit, listed)| StoredEdit { id: listed.id, ..edit });
         self.push(ancestor, None, Some(value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::version::{AppliedEdit, EditId, Edits};
+
+    /// Two entries: an edit of the same coordinator, and before it a join.
+    const STORED: &[u8] =
+        b"\0\0\0\0\0\0\0\x07\x09\x64\x12\0\x01\x05\0\x04\x01\x01b\0\x02\0\x14\0\x04\x01\x01a\0";
+
+    #[test]
+    fn stored_log_restores_its_values() {
+        let log = UndoLog::read(&mut Reader::new(Bytes::from_static(STORED))).unwrap();
+        let mut encoded = BytesMut::new();
+        log.put(&mut encoded);
+        assert_eq!((&encoded[..], log.outage_at), (STORED, Millis(100)));
+
+        let id = EditId([0; 7]);
+        let own = Ancestor {
+            lineage: Lineage { era: None, dots: DotSet::single(log.start, 0) },
+            dot: Some(log.start),
+            stamp: Stamp { millis: 100, logical: 0 },
+            content_type: None,
+            has_value: true,
+            edit: Some(StoredEdit { id, previous: 8, lacks_base: false }),
+            pin: None,
+        };
+        let attempt = Dot { actor: ActorId(7), counter: 8 };
+        for length in 0..=log.entries.len() {
+            let mut past = Past::alone(own.clone(), Some(Bytes::from_static(b"c")));
+            past.edits = Edits::join(Vec::new(), Some(AppliedEdit { at: Millis(95), dot: attempt, id }), 1);
+            past.undo_logs.push(UndoLog { entries: log.entries.slice(..length), ..log });
+            past.restore_around(&[attempt], &mut 100);
+            let values =
+                past.indexes_around(attempt).map(|(before, after)| [before, after].map(|it| past.value(it)));
+            let is_whole = length == log.entries.len();
+            assert_eq!(values, is_whole.then(|| [Some("a".into()), Some("b".into())]));
+        }
     }
 }

@@ -238,13 +238,18 @@ impl Scene {
         }
     }
 
-    /// Rewrites a field with so much text that earlier values leave the undo log too, and then removes it.
-    pub(super) fn fill_undo_log(&mut self, node: usize) {
-        for round in 0..4u8 {
-            let text = String::from_iter((0..=255).map(|part| blake3::hash(&[round, part]).to_string()));
-            self.update(node, &format!("text={text}"));
+    /// Rewrites a field with this many KiB of new text each time, and then removes it.
+    pub(super) fn rewrite(&mut self, node: usize, times: u8, kib: u8) {
+        for round in 0..times {
+            let parts = (0..16 * kib as u16).map(|part| blake3::hash(format!("{round} {part}").as_bytes()));
+            self.update(node, &format!("text={}", String::from_iter(parts.map(|hash| hash.to_string()))));
         }
         self.update(node, "text=");
+    }
+
+    /// Changes so much that earlier values leave the undo log too.
+    pub(super) fn fill_undo_log(&mut self, node: usize) {
+        self.rewrite(node, 4, 16);
     }
 
     pub(super) fn delete(&mut self, node: usize) -> Operation {

@@ -59,6 +59,43 @@ fn log_outlasts_takeovers_and_joins() {
 }
 
 #[test]
+fn inherited_log_outlasts_large_edits() {
+    check(merge_at_write(), "id=1 m=2 n=9", &[Mutant::NoUndoLog], |scene, [a, b, c]| {
+        retry_removal(scene, a, b);
+        scene.count(a, "n", 9);
+        scene.count(c, "m", 1);
+        scene.deliver(c, a);
+        scene.count(a, "n", 9);
+        scene.deliver(a, c);
+        scene.count(c, "m", 2);
+        scene.deliver(c, a);
+        scene.rewrite(a, 20, 1);
+    });
+}
+
+#[test]
+fn silence_starts_a_log() {
+    for (silence_ms, may_be_retried) in [(0, false), (500, true)] {
+        let scene = &mut Scene::new(&merge_at_write(), None);
+        scene.update(0, "id=1");
+        let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
+        let actor = siblings.iter().next().unwrap().0.actor;
+        let coordinator = (0..3).find(|node| scene.cluster.nodes[*node].membership.actor() == actor).unwrap();
+        // The links stay up, so no node is suspected.
+        scene.cluster.isolate(coordinator);
+        scene.rewrite(coordinator, 8, 1);
+        assert!(log_bytes(scene, coordinator) > 8 << 10);
+
+        scene.cluster.advance(silence_ms);
+        scene.count(coordinator, "n", 1);
+        scene.cluster.blocked_links.clear();
+        scene.cluster.run_for(1_000);
+        scene.count(coordinator, "n", 2);
+        assert_eq!(log_bytes(scene, coordinator) > 0, may_be_retried);
+    }
+}
+
+#[test]
 fn rerun_counts() {
     check(merge_at_write(), "count=11 n=9", &[Mutant::NoUndoLog], |scene, [a, b, _]| {
         scene.split_at("count=0");
@@ -198,7 +235,6 @@ fn shared_attempt_is_separated() {
 
 /// Lets each of two nodes set a field, and then store the other's attempt to change it before its own retry.
 fn cross_retries(scene: &mut Scene, a: usize, b: usize, changes: [&str; 2]) {
-    scene.split_at("id=1 milk=0 tea=0");
     scene.update(a, "milk=1");
     scene.update(b, "tea=1");
     let [milk, tea] = changes.map(|change| scene.patch(change));
@@ -210,15 +246,32 @@ fn cross_retries(scene: &mut Scene, a: usize, b: usize, changes: [&str; 2]) {
 
 #[test]
 fn crossed_removals_count() {
-    check(merge_at_write(), "id=1", &[], |scene, [a, b, _]| cross_retries(scene, a, b, ["milk=", "tea="]));
+    check(merge_at_write(), "id=1", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1 milk=0 tea=0");
+        cross_retries(scene, a, b, ["milk=", "tea="]);
+    });
 }
 
 #[test]
 fn crossed_retries_undo_no_later_write() {
     check(merge_at_write(), "id=1 milk=3", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1 milk=0 tea=0");
         cross_retries(scene, a, b, ["milk=2", "tea=2"]);
         scene.update(a, "tea=");
         scene.update(b, "milk=3");
+    });
+}
+
+#[test]
+fn joined_write_waits_for_a_crossed_retry() {
+    check(merge_at_write(), "id=1 k=1 m=1 milk=2 n=3 tea=3", &[], |scene, [a, b, _]| {
+        scene.split_at("id=1 milk=0 tea=0");
+        scene.count(b, "n", 3);
+        cross_retries(scene, a, b, ["milk=2", "tea=2"]);
+        scene.update(a, "tea=3");
+        scene.deliver(a, b);
+        scene.count(b, "m", 1);
+        scene.count(a, "k", 1);
     });
 }
 

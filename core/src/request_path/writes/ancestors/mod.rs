@@ -3,13 +3,12 @@
 //! The candidates are the value that the client had, and all values that lie within the client's lineage, from the
 //! coordinator's state and from the inputs of a merge. They are kept in this order until the space is used up:
 //!
-//! 1. The parent and, if the keyspace merges at write, the values that replay needs (see `pins`).
+//! 1. The parent and, if the keyspace merges at write, the values that replay needs (see `pins` and `undo`).
 //! 2. The common ancestor with each sibling that the write leaves live.
 //! 3. For each primary that has been silent, the values from when it was last heard. It may be accepting writes
 //!    that descend from one of them.
 //! 4. The newest values.
 //! 5. The first values from after a primary was last heard. Their clients may have retried them on its side.
-//! 6. The values at which an undo log starts (see `undo`).
 //!
 //! A put never waits or fails for lack of an ancestor.
 
@@ -160,6 +159,7 @@ impl Write {
             pin: None,
         };
         let mut edits = Edits::default();
+        let logs = undo::inherited(&pasts, &read);
         if self.target.entry.settings.merge_at_write {
             let is_blind = self.stored_context().is_none() && requests.is_some();
             let id = self.edit.or(mark.filter(|_| is_blind).map(EditId::of_blind_put));
@@ -174,6 +174,12 @@ impl Write {
             // also recognize a put without a base.
             own.pin = (self.has_other_attempt(siblings) || lacks_base).then_some(pin);
             pins::set(&mut candidates, &pasts, &read, (pin, own.pin.is_some()), settled_at);
+            // The new version takes over the log of its parent. Any other is lost with the value at which it starts.
+            for (candidate, _) in candidates.iter_mut().filter(|(it, _)| it.lineage != read) {
+                if logs.iter().any(|log| candidate.dot == Some(log.start)) {
+                    candidate.pin.get_or_insert(pin);
+                }
+            }
             let silent = self.primaries.iter().filter(|node| membership.state_of(**node) != MemberState::Up);
             for node in silent.filter(|_| !mutant!(ctx, AttemptsUnpinned)) {
                 for index in during_failover(&candidates, membership.last_message_at(*node, ctx.now), count) {
@@ -206,10 +212,6 @@ impl Write {
         for until in heard {
             order.extend(during_failover(&candidates, until, count).rev());
         }
-        let logs = undo::inherited(&pasts, &read);
-        for log in &logs {
-            order.extend(candidates.iter().position(|(ancestor, _)| ancestor.dot == Some(log.start)));
-        }
 
         let mut past =
             keep(Past::alone(own, Some(value.clone())), &mut pasts, &candidates, order, value.len());
@@ -218,13 +220,8 @@ impl Write {
             // A client's own merge of siblings is a join that no version keeps.
             past.recorded_join =
                 Some(if lacks_base { issued.stamp } else { dropped_join(&past, &pasts, &seen, &read) });
-            // A busy key drops values before the failure detector suspects a silent primary.
-            let heard_at = self.all_heard_at(ctx, membership);
-            let is_unanswered =
-                candidates.iter().nth_back(count).is_some_and(|(it, _)| it.stamp.millis > heard_at.0);
-            let connected_for_ms = self.connected_for_ms(ctx, cluster_view).filter(|_| !is_unanswered);
             if !mutant!(ctx, NoUndoLog) {
-                undo::keep(&mut past, logs, (issued.dot, value.len()), wall, connected_for_ms);
+                undo::keep(&mut past, &mut pasts, logs, value.len(), self.reach(ctx, cluster_view));
             }
         }
         let encoded = past.encode();

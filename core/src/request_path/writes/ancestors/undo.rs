@@ -1,17 +1,49 @@
 //! Decides which undo logs a new version keeps (see `model::version::undo`).
 //!
-//! A log begins when one of the key's nodes is out of reach, because that node may be accepting retries. It ends once
+//! A log is needed while one of the key's nodes is out of reach, because that node may be accepting retries. It ends once
 //! all nodes have had time to catch up, or it holds no more writes from before they returned.
+//!
+//! A busy key drops values before the failure detector suspects a silent primary. A log therefore also takes any value
+//! that would be dropped before a primary has answered its write. It lasts only until that answer, unless that is late.
 
-use crate::base::id::{Dot, Millis};
-use crate::model::version::{Lineage, Past, SKEW_MS_MAX, UndoLog};
+use crate::base::id::Millis;
+use crate::cluster::membership::MemberState;
+use crate::model::version::{Lineage, Past, UndoLog};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::writes::Write;
 use crate::request_path::writes::pins::REPAIR_MS_MAX;
+use crate::runtime::step::StepContext;
 use std::cmp::Reverse;
 
 /// The logs of a version may take as many bytes as its value, and at least this many. Every put stores them again.
 const LOG_BYTES_MIN: usize = 64 << 10;
 /// How many logs a version inherits. Each input of a join can bring its own.
-const INHERITED_MAX: usize = 8;
+const INHERITED_MAX: usize = 32;
+/// After this long without an answer, a client may have retried its write elsewhere.
+const ANSWER_MS_MAX: u64 = 400;
+
+/// What a coordinator knows of a key's other nodes.
+#[derive(Clone, Copy)]
+pub(super) struct Reach {
+    /// Whether the failure detector suspects none of them.
+    pub(super) are_up: bool,
+    /// The latest time since which all local primaries have sent a message.
+    pub(super) heard_at: Millis,
+}
+
+impl Write {
+    pub(super) fn reach(&self, ctx: &StepContext, cluster_view: &ClusterView) -> Reach {
+        let membership = cluster_view.membership;
+        let scope = cluster_view.replica_map(&self.target).scope(self.target.token);
+        let mut others = scope.into_iter().filter(|node| *node != ctx.config.node);
+        let are_up = others.all(|node| membership.state_of(node) == MemberState::Up);
+        // The primaries of another datacenter answer too late and too rarely.
+        let local =
+            self.primaries.iter().filter(|node| **node != ctx.config.node && !cluster_view.is_remote(**node));
+        let heard_at = local.map(|node| membership.last_message_at(*node, ctx.now)).min();
+        Reach { are_up, heard_at: heard_at.unwrap_or(Millis(u64::MAX)) }
+    }
+}
 
 /// Returns the longest logs that start within a client's lineage.
 pub(super) fn inherited(pasts: &[Past], read: &Lineage) -> Vec<UndoLog> {
@@ -29,32 +61,49 @@ pub(super) fn inherited(pasts: &[Past], read: &Lineage) -> Vec<UndoLog> {
     logs
 }
 
-/// Gives the past of the write `own` its logs. The key's nodes have been `connected_for_ms`, or are not if that is `None`.
+/// Gives a new `past` its logs. It was made from `pasts`, from which it has inherited `logs`.
 pub(super) fn keep(
     past: &mut Past,
+    pasts: &mut [Past],
     mut logs: Vec<UndoLog>,
-    (own, value_bytes): (Dot, usize),
-    wall: Millis,
-    connected_for_ms: Option<u64>,
+    value_bytes: usize,
+    reach: Reach,
 ) {
-    if connected_for_ms.is_some_and(|ms| logs.is_empty() || ms >= REPAIR_MS_MAX) {
-        return;
+    let unanswered = past.last_without_parent(reach.heard_at);
+    let is_unanswered = unanswered.is_some();
+    if logs.is_empty() {
+        // Only a replaced version still has the value that this write has dropped.
+        let dropped = unanswered.and_then(|value| value.dot);
+        let source = pasts.iter_mut().find(|it| dropped.is_some_and(|dot| it.indexes_around(dot).is_some()));
+        if source.is_none() && reach.are_up {
+            return;
+        }
+        logs.extend(source.and_then(|source| source.undo_log(&mut Vec::new())));
     }
-    let entries = past.undo_entries(&mut logs);
-    logs.insert(0, UndoLog { start: own, entries });
+    let Some(own) = past.undo_log(&mut logs) else { return };
+    let (own_dot, now) = (own.start, Millis(past.ancestors()[0].stamp.millis));
+    logs.insert(0, own);
 
     let mut bytes_left = value_bytes.max(LOG_BYTES_MIN);
     for mut log in logs {
-        let Some(start) = past.index_of(log.start).map(|index| past.ancestors()[index].stamp) else {
-            continue;
-        };
-        let oldest = log.truncate(bytes_left, start);
-        let predates_return = connected_for_ms.is_none_or(|ms| oldest.after(ms) <= wall.after(SKEW_MS_MAX));
+        let Some(index) = past.index_of(log.start) else { continue };
+        let start = Millis(past.ancestors()[index].stamp.millis);
         // A join recognizes an attempt by its edit id.
-        let has_ids = log.start == own || !past.edits.may_have_evicted(Millis(start.millis));
-        if predates_return && has_ids && !log.entries.is_empty() {
-            bytes_left -= log.entries.len();
-            past.undo_logs.push(log);
+        if log.start != own_dot && past.edits.may_have_evicted(start) {
+            continue;
         }
+        if !reach.are_up {
+            log.outage_at = now;
+        }
+        let Some(oldest) = log.truncate(bytes_left, start, Millis(0)) else { continue };
+        if oldest > log.outage_at || now >= log.outage_at.after(REPAIR_MS_MAX) {
+            let oldest = log.truncate(bytes_left, start, reach.heard_at);
+            let Some(oldest) = oldest.filter(|_| is_unanswered) else { continue };
+            if now >= oldest.after(ANSWER_MS_MAX) {
+                log.outage_at = now;
+            }
+        }
+        bytes_left -= log.entries.len();
+        past.undo_logs.push(log);
     }
 }
