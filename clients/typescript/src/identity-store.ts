@@ -6,7 +6,7 @@
 import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import type { Entry } from "./entry.js";
-import { Changed } from "./errors.js";
+import { Changed, Uncertain } from "./errors.js";
 import type { Gateway } from "./gateway.js";
 import { type IdentityRecord, NO_RECORD } from "./identity-record.js";
 import { parseJson } from "./json.js";
@@ -47,6 +47,8 @@ export class IdentityStore {
   /** The entries as they were last read or written, by their sort keys. */
   #known = new Map<string, IdentityRecord>();
   #scanAgainAt = 0;
+  /** The entry whose put has failed, and may yet be stored. */
+  #unconfirmed: [string, IdentityRecord] | undefined;
 
   constructor({ documents, relay }: Gateway, name: string, signal: AbortSignal) {
     this.#relay = relay.with({ signal });
@@ -78,9 +80,9 @@ export class IdentityStore {
   /** Stores a record that includes the `merged` ones, and returns whether it has become the summary. */
   async write(record: IdentityRecord, { records, isComplete }: Listing, merged: StoredRecord[]): Promise<boolean> {
     const options = { blind: true, timeoutMs: WRITE_MS } as const;
-    const added = randomUUID();
-    await this.#relay.put([this.#partition, added], JSON.stringify(record), { ...options, ttlMs: RECORD_MS });
-    this.#known.set(added, record);
+    // Otherwise each retry would add an entry while puts are stored, but not acknowledged.
+    if (this.#unconfirmed) await this.#add(...this.#unconfirmed);
+    await this.#add(randomUUID(), record);
     const replaced = merged.flatMap(({ sortKeys }) => sortKeys).filter((sortKey) => sortKey !== SUMMARY);
     for (const sortKey of replaced) this.#known.delete(sortKey);
     // The summary may hold a record that was not read, and only fallback replicas may have the new entry.
@@ -95,6 +97,19 @@ export class IdentityStore {
       if (error instanceof Changed || isTemporary(error)) return false;
       throw error;
     }
+  }
+
+  async #add(sortKey: string, record: IdentityRecord): Promise<void> {
+    const options = { blind: true, ttlMs: RECORD_MS, timeoutMs: WRITE_MS } as const;
+    try {
+      await this.#relay.put([this.#partition, sortKey], JSON.stringify(record), options);
+    } catch (error) {
+      // The caller goes on to change its record.
+      if (error instanceof Uncertain) this.#unconfirmed = [sortKey, structuredClone(record)];
+      throw error;
+    }
+    if (this.#unconfirmed?.[0] === sortKey) this.#unconfirmed = undefined;
+    this.#known.set(sortKey, record);
   }
 
   /** Replaces only a summary that was merged, because an earlier build keeps its record nowhere else. */

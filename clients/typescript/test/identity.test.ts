@@ -6,6 +6,7 @@ import { InvalidContext, Stale, Unavailable } from "../src/errors.js";
 import { Gateway } from "../src/gateway.js";
 import { Identity, type KeyState } from "../src/identity.js";
 import type { QueryOptions } from "../src/options.js";
+import { failure } from "./node.js";
 import { RoomNode, until } from "./room-node.js";
 
 const [TEMPLATE, ADA, BEN, EVE, ANCHOR] = [0, 1, 2, 3, 4];
@@ -374,6 +375,19 @@ test("two gateways can create a document at once", async (t) => {
   key.ids = [ADA, BEN];
   const results = await Promise.all([room.check({ ids: [ADA], context }), other.check({ ids: [BEN], context })]);
   assert.deepEqual(results, [false, false]);
+});
+
+test("uncertain writes of a record add only one entry", async (t) => {
+  const { node, room } = await start(t, [ADA]);
+  const { records } = node;
+  const before = records.entries.size;
+  records.storesFailedPuts = true;
+  records.putFailure = failure({ uncertain: {} });
+  for (let round = 0; round < 2; round++) await room.check({ ids: [ADA], context });
+  assert.equal(records.entries.size, before + 1);
+  records.putFailure = undefined;
+  await room.check({ ids: [ADA], context });
+  assert.equal(records.entries.size, before);
 });
 
 test("a record stays small", async (t) => {

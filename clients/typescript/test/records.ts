@@ -21,6 +21,7 @@ export class Records {
   hasQuorum = true;
   putFailure: object | undefined;
   failedPuts = 0;
+  storesFailedPuts = false;
 
   get summary(): Buffer | undefined {
     return this.entries.get("");
@@ -45,6 +46,7 @@ export class Records {
     if (this.#lacks(write)) return NO_QUORUM;
     if (this.putFailure) {
       this.failedPuts++;
+      if (this.storesFailedPuts) this.entries.set(String(sortKey), value);
       return this.putFailure;
     }
     if (!this.areDelayed) this.entries.set(String(sortKey), value);
