@@ -96,7 +96,7 @@ pub struct Past {
     /// For each ancestor with a value: the index of its reference, and its delta.
     deltas: Vec<Option<(usize, Bytes)>>,
     values: Vec<Option<Bytes>>,
-    restored_bytes: usize,
+    pub(super) restored_bytes: usize,
     /// The newest edits that the version contains.
     pub(crate) edits: Edits,
     /// What [`Past::dropped_join`] returns, if the version has recorded it.

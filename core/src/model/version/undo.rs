@@ -235,7 +235,12 @@ impl Past {
         }
         let last = steps.iter().rposition(|(_, wanted)| wanted.is_some())?;
 
-        let mut value = self.value(start)?;
+        // What is restored here must not count against the budget of the replay itself.
+        let restored_bytes = self.restored_bytes;
+        let value = if *bytes_left > 0 { self.value(start) } else { None };
+        *bytes_left = bytes_left.saturating_sub(self.restored_bytes - restored_bytes);
+        self.restored_bytes = restored_bytes;
+        let mut value = value?;
         for (delta, wanted) in steps.drain(..=last) {
             if *bytes_left == 0 || self.ancestors().len() >= length_max {
                 return None;

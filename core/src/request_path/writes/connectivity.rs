@@ -4,7 +4,7 @@ use super::Write;
 use super::pins::{REPAIR_MS_MAX, REPLICATION_MS_MAX};
 use crate::base::id::Millis;
 use crate::base::mutant::mutant;
-use crate::cluster::membership::Membership;
+use crate::cluster::membership::{MemberState, Membership};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
 
@@ -12,9 +12,20 @@ impl Write {
     /// Returns whether all nodes that may hold the key have been reachable for long enough to have exchanged their
     /// writes.
     pub(super) fn is_connected(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
+        self.connected_for_ms(ctx, cluster_view).is_some_and(|ms| ms >= REPLICATION_MS_MAX)
+    }
+
+    /// Returns for how long all nodes that may hold the key have been reachable, or `None` if one is not.
+    pub(super) fn connected_for_ms(&self, ctx: &StepContext, cluster_view: &ClusterView) -> Option<u64> {
         let scope = cluster_view.replica_map(&self.target).scope(self.target.token);
-        let mut others = scope.into_iter().filter(|node| *node != ctx.config.node);
-        others.all(|node| cluster_view.membership.up_for_ms(node) >= REPLICATION_MS_MAX)
+        let mut shortest = u64::MAX;
+        for node in scope.into_iter().filter(|node| *node != ctx.config.node) {
+            if cluster_view.membership.state_of(node) != MemberState::Up {
+                return None;
+            }
+            shortest = shortest.min(cluster_view.membership.up_for_ms(node));
+        }
+        Some(shortest)
     }
 
     /// Returns the latest time since which every other primary has sent a message.

@@ -4,10 +4,9 @@
 //! all nodes have had time to catch up, or it holds no more writes from before they returned.
 //!
 //! A busy key drops values before the failure detector suspects a silent primary. A log therefore also takes any value
-//! that would be dropped before a primary has answered its write. It lasts only until that answer, unless that is late.
+//! that would be dropped before each primary has been heard since its write. It lasts only until then, unless that is late.
 
 use crate::base::id::Millis;
-use crate::cluster::membership::MemberState;
 use crate::model::version::{Lineage, Past, UndoLog};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::Write;
@@ -25,23 +24,23 @@ const ANSWER_MS_MAX: u64 = 400;
 /// What a coordinator knows of a key's other nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Reach {
-    /// Whether the failure detector suspects none of them.
-    pub(super) are_up: bool,
-    /// The latest time since which all local primaries have sent a message.
-    pub(super) heard_at: Millis,
+    /// For how long all of them have been up, or `None` if the failure detector suspects one.
+    up_for_ms: Option<u64>,
+    /// For how long some local primary has sent no message.
+    silence_ms: u64,
 }
 
 impl Write {
     pub(super) fn reach(&self, ctx: &StepContext, cluster_view: &ClusterView) -> Reach {
         let membership = cluster_view.membership;
-        let scope = cluster_view.replica_map(&self.target).scope(self.target.token);
-        let mut others = scope.into_iter().filter(|node| *node != ctx.config.node);
-        let are_up = others.all(|node| membership.state_of(node) == MemberState::Up);
         // The primaries of another datacenter answer too late and too rarely.
         let local =
             self.primaries.iter().filter(|node| **node != ctx.config.node && !cluster_view.is_remote(**node));
         let heard_at = local.map(|node| membership.last_message_at(*node, ctx.now)).min();
-        Reach { are_up, heard_at: heard_at.unwrap_or(Millis(u64::MAX)) }
+        Reach {
+            up_for_ms: self.connected_for_ms(ctx, cluster_view),
+            silence_ms: heard_at.map_or(0, |at| membership.wall_time(ctx.now).since(at)),
+        }
     }
 }
 
@@ -69,19 +68,27 @@ pub(super) fn keep(
     value_bytes: usize,
     reach: Reach,
 ) {
-    let unanswered = past.last_without_parent(reach.heard_at);
+    // Stamps can run ahead of the clock, so the silence is counted back from this write's.
+    let now = Millis(past.ancestors()[0].stamp.millis);
+    let heard_at = Millis(now.0.saturating_sub(reach.silence_ms));
+    let unanswered = past.last_without_parent(heard_at);
     let is_unanswered = unanswered.is_some();
-    if logs.is_empty() {
+    if let Some(dot) = unanswered.and_then(|value| value.dot) {
         // Only a replaced version still has the value that this write has dropped.
-        let dropped = unanswered.and_then(|value| value.dot);
-        let source = pasts.iter_mut().find(|it| dropped.is_some_and(|dot| it.indexes_around(dot).is_some()));
-        if source.is_none() && reach.are_up {
-            return;
+        let own = &past.ancestors()[0].lineage;
+        let is_source =
+            |it: &&mut Past| it.ancestors()[0].lineage.within(own) && it.indexes_around(dot).is_some();
+        if let Some(source) = pasts.iter_mut().find(is_source)
+            && logs.iter().all(|log| Some(log.start) != source.ancestors()[0].dot)
+        {
+            logs.extend(source.undo_log(&mut Vec::new()));
         }
-        logs.extend(source.and_then(|source| source.undo_log(&mut Vec::new())));
+    }
+    if logs.is_empty() && reach.up_for_ms.is_some() {
+        return;
     }
     let Some(own) = past.undo_log(&mut logs) else { return };
-    let (own_dot, now) = (own.start, Millis(past.ancestors()[0].stamp.millis));
+    let own_dot = own.start;
     logs.insert(0, own);
 
     let mut bytes_left = value_bytes.max(LOG_BYTES_MIN);
@@ -92,12 +99,14 @@ pub(super) fn keep(
         if log.start != own_dot && past.edits.may_have_evicted(start) {
             continue;
         }
-        if !reach.are_up {
+        if reach.up_for_ms.is_none() {
             log.outage_at = now;
         }
         let Some(oldest) = log.truncate(bytes_left, start, Millis(0)) else { continue };
-        if oldest > log.outage_at || now >= log.outage_at.after(REPAIR_MS_MAX) {
-            let oldest = log.truncate(bytes_left, start, reach.heard_at);
+        // An outage can outlast its last write, and a short one escapes the failure detector.
+        let repaired_for_ms = now.since(log.outage_at).min(reach.up_for_ms.unwrap_or(0));
+        if oldest > log.outage_at || repaired_for_ms >= REPAIR_MS_MAX {
+            let oldest = log.truncate(bytes_left, start, heard_at);
             let Some(oldest) = oldest.filter(|_| is_unanswered) else { continue };
             if now >= oldest.after(ANSWER_MS_MAX) {
                 log.outage_at = now;
