@@ -151,13 +151,14 @@ fn is_hidden_by_delete(history: &History, ack: &Acknowledgement) -> bool {
             });
         return (has_met_reset && !knew_epoch) || has_concurrent_delete;
     }
-    // A concurrent delete can reset another attempt of the write, and so removes all of them.
+    // A delete that the write has not seen can reset another attempt of it, and so removes all of them.
+    let has_unseen_delete = deletes(history, write.key).any(|it| it.awaited_until_us >= write.begun_us);
     let request = first.attempts().iter().find(|attempt| attempt.dot == ack.dot).map(|it| it.request);
     let has_reset_other_attempt = |state: &Fragments| {
         let mut attempts = state.attempts().iter().filter(|attempt| Some(attempt.request) == request);
         !state.covers(ack.dot) && attempts.any(|other| state.removed.contains(other.dot))
     };
-    if has_concurrent_delete && states.iter().any(has_reset_other_attempt) {
+    if has_unseen_delete && states.iter().any(has_reset_other_attempt) {
         return true;
     }
     let was_received = |delete: &Op| {
