@@ -28,6 +28,8 @@ pub enum Exemption {
     ValueExpired,
     /// P1: a wrong clock has passed the expiry time of an entry of the conflict log.
     ExpiredByWrongClock,
+    /// P4: a node with outdated metadata hands its keys to the current primaries.
+    MissedOwnRemoval,
     /// P6: the write counted a fallback replica.
     SloppyQuorum,
     /// P6: a replica that acknowledged the write has lost data without knowing it.

@@ -46,9 +46,13 @@ pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Conte
 
 /// Checks the versions that a read returned: no write within `required` had seen one of them.
 pub fn on_versions(history: &History, op: OpIndex, required: &Context, shown: &[Dot]) -> Check {
+    // The span of an `lww` context names only its last write. The earlier ones can have later timestamps.
+    let has_seen = |write: &Dot| match required.stamp {
+        Some(_) => required.seen.last(write.actor) == write.counter,
+        None => required.seen.contains(*write),
+    };
     for dot in shown {
-        if let Some(later) = history.came_after(*dot).into_iter().find(|later| required.seen.contains(*later))
-        {
+        if let Some(later) = history.came_after(*dot).into_iter().find(has_seen) {
             let (old, new) = (history.name(*dot), history.name(later));
             return violated("C30", format!("op {op} returns {old}, but its session saw {new} replace it"));
         }

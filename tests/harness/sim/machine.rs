@@ -14,7 +14,7 @@ use crate::properties::c12_disk::DurableWrites;
 use crate::properties::{Check, violated};
 use bytes::Bytes;
 use merganser_core::Node;
-use merganser_core::base::id::{ActorId, Millis, NodeId};
+use merganser_core::base::id::{ActorId, DiskId, Millis, NodeId};
 use merganser_core::base::mutant::Mutant;
 use merganser_core::base::ring::Datacenter;
 use merganser_core::model::boot::{self, Incarnation};
@@ -226,6 +226,11 @@ impl Machine {
     /// Returns the protocol version of the machine's release.
     pub(super) fn protocol(&self) -> Protocol {
         if self.is_older { self.older_protocol } else { Protocol::NEWEST }
+    }
+
+    /// Returns the disk that its process has announced.
+    pub(super) fn running_disk(&self) -> Option<DiskId> {
+        Some(self.process.as_ref()?.node.boot_info_of(self.id)?.disk)
     }
 
     /// Returns how far the wall clock is ahead of the true time.

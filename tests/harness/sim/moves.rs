@@ -49,6 +49,8 @@ pub(super) struct Moves {
     pub(super) factors: BTreeMap<String, ReplicationFactor>,
     /// The disks of former members that were lost when they left. The layout lists only the lost disks of members.
     pub(super) left_while_lost: BTreeMap<NodeId, DiskId>,
+    /// The new disks on which lost members were running when they left.
+    pub(super) left_unlisted: BTreeMap<NodeId, DiskId>,
     /// When the last change ended.
     ended_us: u64,
     generation: u64,
@@ -79,6 +81,7 @@ impl Moves {
             replicas,
             factors: BTreeMap::new(),
             left_while_lost: BTreeMap::new(),
+            left_unlisted: BTreeMap::new(),
             ended_us: 0,
             linked_us: 0,
             placed_before: layout.placed,
@@ -346,6 +349,13 @@ impl World {
         let before = std::mem::replace(&mut self.moves.layout, layout.clone());
         self.moves.left_while_lost.extend(&before.lost);
         self.moves.left_while_lost.retain(|node, _| !layout.has(*node));
+        for machine in self.machines.iter().filter(|it| !layout.has(it.id)) {
+            if let (Some(lost), Some(disk)) = (before.lost.get(&machine.id), machine.running_disk())
+                && *lost != disk
+            {
+                self.moves.left_unlisted.insert(machine.id, disk);
+            }
+        }
         self.moves.ring = ring;
         (self.moves.generation, self.moves.version) = (metadata.head.generation, metadata.head.version);
         for ((key, replicas), holders) in self.history.keys.iter().zip(&replicas).zip(&mut self.moves.holders)
@@ -428,9 +438,10 @@ impl World {
     pub(super) fn machine_leaves(&mut self, node: usize) -> Check {
         let machine = &self.machines[node];
         // The change may have ended while the node was away, so that the layout no longer lists its disk.
-        let boot_info = machine.process.as_ref().and_then(|process| process.node.boot_info_of(machine.id));
         let was_lost = self.is_declared_lost(machine)
-            || boot_info.is_some_and(|it| self.moves.left_while_lost.get(&machine.id) == Some(&it.disk));
+            || machine
+                .running_disk()
+                .is_some_and(|disk| self.moves.left_while_lost.get(&machine.id) == Some(&disk));
         // The keys of a keyspace that is gone for good are not handed over.
         let mut keys = machine.keys_on_disk();
         keys.retain(|key| !machine.must_purge(key));

@@ -3,6 +3,7 @@
 
 use super::trace::hash_bytes;
 use super::world::World;
+use crate::exemptions::Exemption;
 use crate::history::KeyIndex;
 use crate::properties::{self, Check, c4_no_resurrection, c21_one_owner, c24_scope, c32_moves, violated};
 use bytes::Bytes;
@@ -262,13 +263,17 @@ impl World {
         if chosen.moving.is_some() && process.node.metadata().layout.placed < chosen.placed {
             return Ok(());
         }
-        c24_scope::on_state(
-            &self.history,
-            (&machine.name, machine.id),
-            &process.node,
-            &self.replicas_at(node, key),
-            key,
-        )
+        let replicas = self.replicas_at(node, key);
+        let check =
+            c24_scope::on_state(&self.history, (&machine.name, machine.id), &process.node, &replicas, key);
+        // If its name is invited again before it hears of its removal, it takes itself for that newcomer.
+        let missed_removal = self
+            .moves
+            .left_unlisted
+            .get(&machine.id)
+            .is_some_and(|disk| Some(*disk) == machine.running_disk());
+        Exemption::MissedOwnRemoval
+            .excuse(check, missed_removal && chosen.newcomers.contains_key(&machine.id))
     }
 
     /// Checks the scope of every key on a member's disk. A disk that was declared lost may hold anything,
