@@ -18,6 +18,11 @@ use crate::runtime::step::{StepContext, Timer};
 const BACKOFF_MS: u64 = 2;
 /// How often the backoff, and the time between two requests to a silent replica, may double.
 const DOUBLINGS_MAX: u32 = 7;
+/// After this many failures in a row, a backoff also depends on how long an attempt takes, as it does over a WAN.
+const QUICK_BACKOFFS: u32 = 3;
+/// It then lasts up to this many attempts, so that another proposer has time for both of its phases.
+const BACKOFF_ATTEMPTS: u64 = 4;
+const BACKOFF_MS_MAX: u64 = 1_000;
 
 /// The work on one key, from its first request until its queue is empty.
 pub(super) struct Round {
@@ -35,6 +40,8 @@ pub(super) struct Round {
     failures: u32,
     /// How often the timer of the current phase has fired.
     waits: u32,
+    /// When the current attempt began.
+    began_at: Millis,
     due: Millis,
 }
 
@@ -57,6 +64,7 @@ impl Round {
             outbid_by: Ballot::ZERO,
             failures: 0,
             waits: 0,
+            began_at: Millis(0),
             due: Millis(0),
         })
     }
@@ -85,7 +93,7 @@ impl Proposer {
             return;
         }
         self.requeue(&round.target, ops);
-        round.stage = Stage::Loading;
+        (round.stage, round.began_at) = (Stage::Loading, ctx.now);
         let op = ctx.op();
         self.actions.push(Action::LoadOwnCopy(round.target.clone(), op));
         self.wait(ctx, op, round, ctx.config.timeout_ms);
@@ -320,7 +328,11 @@ impl Proposer {
     /// Repeats the attempt after a random time, so that two proposers do not keep outbidding each other.
     fn back_off(&mut self, ctx: &mut StepContext, mut round: Box<Round>) {
         self.requeue(&round.target, std::mem::take(&mut round.batch));
-        let backoff_ms = ctx.random_below(BACKOFF_MS << round.failures.min(DOUBLINGS_MAX));
+        let mut longest_ms = BACKOFF_MS << round.failures.min(DOUBLINGS_MAX);
+        if round.failures >= QUICK_BACKOFFS {
+            longest_ms = (BACKOFF_ATTEMPTS * ctx.now.since(round.began_at)).clamp(longest_ms, BACKOFF_MS_MAX);
+        }
+        let backoff_ms = ctx.random_below(longest_ms);
         (round.stage, round.writer, round.failures) = (Stage::Backoff, None, round.failures + 1);
         let op = ctx.op();
         self.wait(ctx, op, round, backoff_ms);
