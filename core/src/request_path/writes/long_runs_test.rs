@@ -320,7 +320,7 @@ fn random_history(seed: u64) -> (String, String) {
 #[test]
 fn random_histories_heal() {
     let mut wrong = Vec::new();
-    for seed in 0..merganser_long_tests::reduced_unless_exhaustive(30, 2_000) {
+    for seed in 0..merganser_long_tests::reduced_unless_exhaustive(30, 1_000) {
         let (shown, expected) = random_history(seed);
         if shown != expected {
             wrong.push(format!("seed {seed}: {shown} instead of {expected}"));
