@@ -95,19 +95,11 @@ impl<'a> Kept<'a> {
 
     /// Returns the values from which a replay can start, best first: the trunk or, if it has `postponed` writes, its last
     /// values before them. There are several if it has joined them since, and the steps of only one may be kept.
-    pub(super) fn starts(&self, trunk: usize, Rules { postponed, joined, resends, .. }: Rules) -> Vec<Place> {
-        // The order of the writes before a document's creation does not matter.
+    pub(super) fn starts(&self, trunk: usize, rules: Rules) -> Vec<Place> {
         let deleted = self.pasts[trunk].deleted();
-        let has_live = |value: &Lineage, dot: Dot| {
-            value.dots.contains(dot) && !deleted.is_some_and(|delete| delete.dots.contains(dot))
-        };
-        let is_early = |value: &Lineage| !postponed.iter().any(|dot| has_live(value, *dot));
-        // An abandoned attempt in the start would take the place of its retry.
-        let has_lone_attempt = |value: &Lineage| {
-            let mut attempts = resends.only_copies_among(value, &self.abandoned);
-            attempts.any(|dot| joined.contains(&dot) && has_live(value, dot))
-        };
-        let mut starts = self.last_values(trunk, |value| is_early(value) && !has_lone_attempt(value));
+        let is_early = |value: &Lineage| !rules.postponed.iter().any(|dot| has_live(value, *dot, deleted));
+        let mut starts =
+            self.last_values(trunk, |value| is_early(value) && !self.has_lone_attempt(value, deleted, rules));
         for start in self.last_values(trunk, is_early) {
             if !starts.contains(&start) {
                 starts.push(start);
@@ -119,6 +111,13 @@ impl<'a> Kept<'a> {
             starts.push(earliest.copied().unwrap_or((trunk, 0)));
         }
         starts
+    }
+
+    /// Returns whether a value has an abandoned attempt, but not the retry with which a version has `joined` it since. In
+    /// the start of a replay, such an attempt takes the place of the retry.
+    pub(super) fn has_lone_attempt(&self, value: &Lineage, deleted: Option<&Lineage>, rules: Rules) -> bool {
+        let mut attempts = rules.resends.only_copies_among(value, &self.abandoned);
+        attempts.any(|dot| rules.joined.contains(&dot) && has_live(value, dot, deleted))
     }
 
     /// Returns the latest of a trunk's values in its own era that meet a condition.
@@ -181,6 +180,12 @@ impl<'a> Kept<'a> {
         }
         Some(if bases.is_empty() { Before::Kept(*first) } else { Before::Merged(inputs, bases) })
     }
+}
+
+/// Returns whether a value has a write that `deleted` does not. Deleted writes are ignored, because their order does
+/// not matter.
+fn has_live(value: &Lineage, write: Dot, deleted: Option<&Lineage>) -> bool {
+    value.dots.contains(write) && !deleted.is_some_and(|delete| delete.dots.contains(write))
 }
 
 /// Returns the values that lead to a version, from its own past and from those of the hidden versions.

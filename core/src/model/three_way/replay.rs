@@ -11,8 +11,9 @@ use super::{Place, RESTORED_BYTES_MAX, Resends, last_dot};
 use crate::base::id::Dot;
 use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
-use crate::model::version::{Ancestor, DotSet, EditId, Era, Lineage, Past, Siblings, Version};
+use crate::model::version::{Ancestor, DotSet, EditId, Era, Extent, Lineage, Past, Siblings, Version};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// The total size of the values through which one join may go back in undo logs. It does so on the event loop.
 const UNDONE_BYTES_MAX: usize = 64 << 20;
@@ -56,9 +57,32 @@ fn restore_copies(pasts: &mut [Past], count: usize, resends: &Resends) {
         return;
     }
     let mut bytes_left = UNDONE_BYTES_MAX;
-    for past in pasts {
-        past.restore_around(&copies, &mut bytes_left);
+    for past in pasts.iter_mut() {
+        past.restore(&copies, Extent::Around, &mut bytes_left);
     }
+    // Going back before a copy undoes the joins that followed it, and their fork points may no longer be pinned.
+    let fork_points = missing_fork_points(pasts, &copies);
+    for past in pasts {
+        past.restore(&fork_points, Extent::Own, &mut bytes_left);
+    }
+}
+
+/// Returns the last writes of each lineage that a copy shares with another kept value, if no value has that lineage.
+fn missing_fork_points(pasts: &[Past], copies: &[Dot]) -> Vec<Dot> {
+    let values = || pasts.iter().flat_map(Past::ancestors);
+    let kept = BTreeSet::from_iter(values().map(|value| &value.lineage));
+    let of_copies = values().filter(|value| value.dot.is_some_and(|dot| copies.contains(&dot)));
+    let mut writes = BTreeSet::new();
+    for copy in BTreeSet::from_iter(of_copies.map(|value| &value.lineage)) {
+        for other in kept.iter().filter(|other| !other.within(copy) && !copy.within(other)) {
+            if let Some(fork) = copy.intersection(other).filter(|fork| !kept.contains(fork)) {
+                writes.extend(
+                    fork.dots.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto }),
+                );
+            }
+        }
+    }
+    Vec::from_iter(writes)
 }
 
 fn restore_plan(pasts: &mut [Past], plan: Plan) -> Option<Base> {

@@ -86,7 +86,7 @@ pub(super) struct Rules<'a> {
     pub(super) deleted: Option<&'a Deleted>,
 }
 
-/// Returns the ways to join the versions, best first. A guess can follow an exact plan, whose values may be too large to
+/// Returns the ways to join the versions, best first. There can be several, because the values of one may be too large to
 /// restore. `pasts` are those of the state's values, in the order in which they are joined, followed by those of its
 /// hidden versions.
 pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends, mutant: Option<Mutant>) -> Vec<Plan> {
@@ -175,9 +175,21 @@ fn search(kept: &Kept, rules: Rules, accepted: &[Accepts], trunks: &[usize]) -> 
             let exact = Rules { accepts: Accepts::Runs, ..rules };
             let mut candidates =
                 (0..kept.chains.len()).filter(|trunk| *trunk < EXACT_TRUNKS_MAX || trunks.contains(trunk));
-            let plan = candidates.find_map(|trunk| Replay::onto(kept, exact, trunk));
+            let proven = candidates.find_map(|trunk| Replay::onto(kept, exact, trunk));
             // A search that was cut short may have overlooked the copy of an edit that it should have chosen.
-            plans.extend(plan.filter(|_| !kept.work.is_exhausted()));
+            if let Some(proven) = proven.filter(|_| !kept.work.is_exhausted()) {
+                let starts_with_attempt = |Plan { start, .. }: &Plan| {
+                    kept.has_lone_attempt(&kept.at(*start).lineage, kept.pasts[start.0].deleted(), rules)
+                };
+                // The guess comes first if only it lets a retry count instead of its abandoned attempt.
+                if starts_with_attempt(&proven)
+                    && found.as_ref().is_some_and(|guess| !starts_with_attempt(guess))
+                {
+                    plans.extend(found.replace(proven));
+                } else {
+                    plans.push(proven);
+                }
+            }
         }
         if let Some(plan) = found {
             plans.push(plan);

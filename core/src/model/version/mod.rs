@@ -64,5 +64,5 @@ pub use seen_requests::SeenRequests;
 pub use siblings::Siblings;
 pub use stamp::{Clock, SKEW_MS_MAX, Stamp};
 pub use state::{Content, Digest, KeyState, Kind, Receipt, Version};
-pub(crate) use undo::UndoLog;
+pub(crate) use undo::{Extent, UndoLog};
 pub use validation::{EffectiveStatus, REASON_BYTES_MAX, ValidationStatus};

@@ -18,7 +18,7 @@ use crate::base::limits::VALUE_BYTES_MAX;
 use crate::base::wire::{Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The maximum number of values that one past gains from its logs: two for each of 64 attempts.
+/// The maximum number of values that one call of [`Past::restore`] adds: two for each of 64 attempts.
 const RESTORED_MAX: usize = 128;
 
 /// The value is the write before its child, at the same coordinator.
@@ -26,6 +26,15 @@ const SAME_WRITER: u8 = 0;
 const OTHER_WRITER: u8 = 1;
 /// No version has stored the value, as for a join.
 const NO_WRITER: u8 = 2;
+
+/// Which values are restored for a write.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Extent {
+    /// Only the one that it has stored.
+    Own,
+    /// Also the one before it, and the later values that no version has stored, such as joins.
+    Around,
+}
 
 /// The deltas that lead back from a kept value, one write at a time.
 #[derive(Clone, Debug)]
@@ -201,12 +210,12 @@ impl Past {
         Some(UndoLog { start, outage_at, entries: buffer.freeze() })
     }
 
-    /// Adds the values before and after each of these writes, and the joins that follow them, as far as the undo logs have
-    /// them. The size of every value on the way is taken from `bytes_left`. The past cannot be encoded afterwards.
-    pub(crate) fn restore_around(&mut self, writes: &[Dot], bytes_left: &mut usize) {
+    /// Adds the values that these writes have stored, as far as the undo logs have them. The size of every value on the way
+    /// is taken from `bytes_left`. The past cannot be encoded afterwards.
+    pub(crate) fn restore(&mut self, writes: &[Dot], extent: Extent, bytes_left: &mut usize) {
         let length_max = self.ancestors().len() + RESTORED_MAX;
-        for log in std::mem::take(&mut self.undo_logs) {
-            self.restore_from(&log, writes, length_max, bytes_left);
+        for log in self.undo_logs.clone() {
+            self.restore_from(&log, writes, extent, length_max, bytes_left);
         }
     }
 
@@ -215,6 +224,7 @@ impl Past {
         &mut self,
         log: &UndoLog,
         writes: &[Dot],
+        extent: Extent,
         length_max: usize,
         bytes_left: &mut usize,
     ) -> Option<()> {
@@ -228,7 +238,8 @@ impl Past {
             && let Some(entry) = Entry::take(&mut entries)
             && let Some(parent) = entry.parent_of(&child)
         {
-            let is_wanted = (is_write(&child) || is_write(&parent) || parent.dot.is_none())
+            let is_around = extent == Extent::Around && (is_write(&child) || parent.dot.is_none());
+            let is_wanted = (is_write(&parent) || is_around)
                 && self.ancestors().iter().all(|kept| kept.lineage != parent.lineage);
             steps.push((entry.delta, is_wanted.then(|| parent.clone())));
             child = parent;
@@ -292,7 +303,7 @@ mod tests {
             let mut past = Past::alone(own.clone(), Some(Bytes::from_static(b"c")));
             past.edits = Edits::join(Vec::new(), Some(AppliedEdit { at: Millis(95), dot: attempt, id }), 1);
             past.undo_logs.push(UndoLog { entries: log.entries.slice(..length), ..log });
-            past.restore_around(&[attempt], &mut 100);
+            past.restore(&[attempt], Extent::Around, &mut 100);
             let values =
                 past.indexes_around(attempt).map(|(before, after)| [before, after].map(|it| past.value(it)));
             let is_whole = length == log.entries.len();

@@ -2,6 +2,7 @@
 
 use super::document_scene_test::*;
 use super::joins_test::is_guess;
+use super::pins::REPAIR_MS_MAX;
 use crate::base::id::RequestId;
 use crate::base::mutant::Mutant;
 use crate::model::request::{Level, Operation, UpdateRun};
@@ -10,6 +11,10 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 
 /// After this long, the failover is over, and no values are kept for it.
 const FAILOVER_MS: u64 = 15_000;
+/// From this seed on, the sides of a random history receive each other's states more often.
+const MANY_DELIVERIES_FROM: u64 = 10_000;
+/// Random histories that once failed.
+const REGRESSION_SEEDS: [u64; 2] = [1_086, 10_534];
 
 fn run_update(scene: &mut Scene, node: usize, id: RequestId, change: &str, run: UpdateRun) {
     let editor = scene.read(node);
@@ -131,6 +136,18 @@ fn only_an_outage_starts_a_log() {
 }
 
 #[test]
+fn log_outlasts_an_idle_outage() {
+    let scene = &mut Scene::new(&merge_at_write(), None);
+    scene.cut_off(2);
+    scene.count(0, "n", 20);
+    let bytes = log_bytes(scene, 0);
+    scene.cluster.advance(REPAIR_MS_MAX);
+    scene.heal();
+    scene.count(0, "n", 1);
+    assert!(log_bytes(scene, 0) > bytes);
+}
+
+#[test]
 fn write_between_two_retries_keeps_its_place() {
     let expected = "card=2 id=1 n=9 status=shipped";
     for is_new in [false, true] {
@@ -233,6 +250,25 @@ fn shared_attempt_is_separated() {
     });
 }
 
+#[test]
+fn fork_point_before_an_attempt_is_restored() {
+    check(merge_at_write(), "id=1 m=2 n=3", &[Mutant::NoUndoLog], |scene, [a, b, c]| {
+        scene.split_at("id=1");
+        scene.cluster.run_for(FAILOVER_MS);
+        scene.update(c, "tea=1");
+        scene.count(b, "n", 4);
+        scene.deliver(b, a);
+        scene.count(a, "m", 1);
+        scene.count(b, "n", 3);
+        let remove = scene.patch("tea=");
+        scene.send(b, &remove);
+        scene.retry(c, &remove);
+        scene.deliver(b, a);
+        scene.count(a, "m", 2);
+        scene.count(b, "n", 3);
+    });
+}
+
 /// Lets each of two nodes set a field, and then store the other's attempt to change it before its own retry.
 fn cross_retries(scene: &mut Scene, a: usize, b: usize, changes: [&str; 2]) {
     scene.update(a, "milk=1");
@@ -292,7 +328,7 @@ fn random_history(seed: u64) -> (String, String) {
         let field = format!("f{side}{}", rng.random_range(0..2));
         let value = if rng.random_bool(0.3) { String::new() } else { step.to_string() };
         // An attempt that arrives before its retry is the one that counts, and is concurrent with the earlier writes.
-        let is_delivered = rng.random_bool(0.2);
+        let is_delivered = rng.random_bool(if seed < MANY_DELIVERIES_FROM { 0.2 } else { 0.5 });
         let is_due = |retry: &mut (String, _, _)| is_delivered || retry.0 == field || rng.random_bool(0.5);
         for (_, node, patch) in retries.extract_if(.., is_due) {
             scene.retry(node, &patch);
@@ -320,7 +356,8 @@ fn random_history(seed: u64) -> (String, String) {
 #[test]
 fn random_histories_heal() {
     let mut wrong = Vec::new();
-    for seed in 0..merganser_long_tests::reduced_unless_exhaustive(30, 1_000) {
+    let seeds = 0..merganser_long_tests::reduced_unless_exhaustive(15, 2_000);
+    for seed in seeds.flat_map(|seed| [seed, MANY_DELIVERIES_FROM + seed]).chain(REGRESSION_SEEDS) {
         let (shown, expected) = random_history(seed);
         if shown != expected {
             wrong.push(format!("seed {seed}: {shown} instead of {expected}"));
