@@ -159,8 +159,11 @@ pub(super) fn read_of_item(query: Option<&Bytes>) -> Operation {
 fn possible_loggers(cluster_view: &ClusterView, target: &Target) -> Vec<NodeId> {
     let mut loggers = cluster_view.primaries(target).to_vec();
     if let Some((others, _)) = cluster_view.replica_map(target).other_primaries(target.token) {
-        for node in cluster_view.reachable(others) {
-            if !cluster_view.is_remote(node) && !loggers.contains(&node) {
+        let local = others.iter().copied().filter(|node| !cluster_view.is_remote(*node));
+        // A primary that stays will log the repair of whatever only an unreachable replica has.
+        let one_stays = local.clone().any(|node| loggers.contains(&node));
+        for node in local {
+            if !loggers.contains(&node) && (!one_stays || cluster_view.is_reachable(node)) {
                 loggers.push(node);
             }
         }

@@ -657,6 +657,21 @@ fn a_listing_reads_the_successor_of_an_only_replica() {
 }
 
 #[test]
+fn a_listing_waits_for_a_successor() {
+    let (mut cluster, _, successor) = with_write_on_successor();
+    let mut consumer = Consumer::new();
+    consumer.changes.limit = 1;
+    assert!(consumer.next(&mut cluster, 0).unwrap().more);
+    cluster.link(0, successor, false);
+    cluster.run();
+    assert!(consumer.next(&mut cluster, 0).is_err());
+    cluster.link(0, successor, true);
+    cluster.run_for(1_000);
+    consumer.follow(&mut cluster, 0);
+    assert_eq!(consumer.values.len(), 2);
+}
+
+#[test]
 fn a_delivered_state_survives_a_lost_disk() {
     assert_detects(Mutant::FeedDeliversMinority, |mutant| {
         let (mut cluster, mut consumer) = with_lone_write(mutant, 2);
