@@ -1,9 +1,9 @@
 //! Checks C1, C4, C8 and C9 for one key with siblings, in one pass over its history.
 //!
-//! A version is identified by its dot, because a retry may give one value two dots, and a context covers only
-//! the one that was returned. The versions *reached* from a version are all that its writer had seen,
-//! transitively; they are correctly superseded. A tombstone may have been garbage-collected, so a delete that
-//! was not rejected accounts for what it had seen even if no read returns it.
+//! A version is identified by its dot, because a retry may give one value two dots. A write that has seen either
+//! may replace both (`docs/decisions/retries.md`). The versions *reached* from a version are all that its writer
+//! had seen, transitively; they are correctly superseded. A tombstone may have been garbage-collected, so a
+//! delete that was not rejected accounts for what it had seen even if no read returns it.
 
 use super::{CheckParams, Findings};
 use crate::history::{Holds, KeyHistory, Micros, Outcome, Read, Saw, Shown, Write, WriteKind};
@@ -32,6 +32,8 @@ pub(crate) struct Graph<'a> {
 #[derive(Default)]
 struct Reached {
     dots: HashSet<Dot>,
+    /// The ids of the writes that have an attempt among `dots`.
+    writes: HashSet<u64>,
     /// Whether the search met a version of unknown origin, so that more dots may be reachable.
     unknown: bool,
 }
@@ -96,7 +98,10 @@ impl<'a> Graph<'a> {
             }
             match self.origins.get(&dot) {
                 Some(Origin::Write(i)) if self.writes[*i].begin < since => {}
-                Some(Origin::Write(i)) => stack.extend(&self.writes[*i].seen),
+                Some(Origin::Write(i)) => {
+                    reached.writes.insert(self.writes[*i].id);
+                    stack.extend(&self.writes[*i].seen);
+                }
                 Some(Origin::Resolution(of)) => stack.extend(of),
                 None => reached.unknown = true,
             }
@@ -137,7 +142,8 @@ impl<'a> Graph<'a> {
         let reached = self.reach(self.roots(shown), since);
         let live = |id: u64| shown.iter().any(|version| version.holds == Holds::Value(id));
         let is_in = |write: &Write, reached: &Reached| {
-            write.outcome.dot().is_none_or(|dot| reached.dots.contains(&dot))
+            write.outcome.dot().is_none()
+                || reached.writes.contains(&write.id)
                 || live(write.id)
                 || write.may_have_expired(until, self.clock_skew_max)
         };

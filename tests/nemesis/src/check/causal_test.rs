@@ -136,6 +136,17 @@ fn a_retrys_second_version_of_a_value_is_not_the_one_that_was_overwritten() {
 }
 
 #[test]
+fn delete_of_a_first_attempt_accounts_for_its_retry() {
+    let first_attempt = Shown { dots: dots(&[11]), ..version(1) };
+    for (seen, expected) in [(&[11][..], &[][..]), (&[], &["C8", "C1"])] {
+        let delete = write(2, WriteKind::Delete, seen, 100, Outcome::Acked(Some(dot(2))));
+        let writes = vec![Write { end: 200, ..put(1, &[], 0) }, delete];
+        let reads = vec![read(50, std::slice::from_ref(&first_attempt)), read(300, &[tombstone(2)])];
+        assert_eq!(check(&KeyHistory { writes, reads }, &saw(&[tombstone(2)])), expected);
+    }
+}
+
+#[test]
 fn a_read_shows_what_was_acknowledged_before_it() {
     let (mut history, end) = good();
     history.reads[1] = read(200, &[version(2)]);
