@@ -391,7 +391,8 @@ impl Client {
                     let attempt = move |link: Arc<Link>, limit| link.monitor(wait, move |link| attempt(link, limit));
                     in_flight.push(Box::pin(async move {
                         let unanswered = Unanswered { link, began };
-                        let outcome = self.attempt(&candidates[candidate], limit, &attempt).await;
+                        let is_checked = repeat == RetryMode::IfNoEffect;
+                        let outcome = self.timed_attempt(&candidates[candidate], limit, is_checked, &attempt).await;
                         unanswered.dismiss();
                         (candidate, began, outcome)
                     }));
@@ -504,6 +505,20 @@ impl Client {
     where
         F: Future<Output = Result<T, Error>>,
     {
+        self.timed_attempt(address, limit, false, attempt).await
+    }
+
+    /// An attempt that `is_checked` sends its request only after [`Link::check_connection`], which may use up its time.
+    async fn timed_attempt<T, F>(
+        &self,
+        address: &Arc<str>,
+        limit: Duration,
+        is_checked: bool,
+        attempt: &impl Fn(Arc<Link>, Duration) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
         // The address may come from a node's topology. If it is malformed, try the next node.
         let link = self.shared.link(address).map_err(|error| Error::Unavailable {
             node: address.to_string(),
@@ -516,7 +531,7 @@ impl Client {
                 Err(_) => Err(Error::Unavailable {
                     node: address.to_string(),
                     reason: format!("no response within {} ms", limit.as_millis()),
-                    sent: true,
+                    sent: !is_checked || link.has_answered(),
                 }),
             };
         self.shared.record_result(&link, outcome.as_ref().err());

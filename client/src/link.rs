@@ -332,7 +332,8 @@ impl Link {
         time.ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
     }
 
-    /// Tries a new link with a harmless call, before a change that cannot be repeated.
+    /// Tries a new link with a harmless call, before a change that cannot be repeated. Such a change is therefore sent
+    /// only on a link that [has answered](Link::has_answered).
     ///
     /// A node's refusal of the TLS handshake may arrive after the first request was sent, and the HTTP/2 library
     /// drops its type. It then looks like any lost connection, which would make the change uncertain.
@@ -340,10 +341,13 @@ impl Link {
         if self.has_answered() {
             return Ok(());
         }
-        match self.call_now().await? {
-            // Only a local error has a source. Any other is a response, so the connection works.
-            Err(status) if std::error::Error::source(&status).is_some() => Err(self.not_sent(&status)),
-            _ => Ok(()),
+        match self.call_now().await?.map_err(|status| self.not_sent(&status)) {
+            Err(error @ Error::Unavailable { .. }) => Err(error),
+            // Any other error is a node's response, so the connection works.
+            _ => {
+                self.record_response();
+                Ok(())
+            }
         }
     }
 

@@ -449,6 +449,17 @@ async fn a_last_attempt_that_the_deadline_cuts_short_hides_no_reason() {
 }
 
 #[tokio::test]
+async fn unsent_change_is_not_uncertain() {
+    // The kernel accepts the connection, which never gets a response.
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let builder = Client::builder().follow_topology(false).connect_timeout(Duration::from_secs(3_600));
+    let client = builder.connect([listener.local_addr().unwrap().to_string()]).await.unwrap();
+    let admin = client.admin().with_timeout(Duration::from_millis(100));
+    let error = admin.create_keyspace("carts", v1::KeyspaceSettings::default()).await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { sent: false, .. }), "{error:?}");
+}
+
+#[tokio::test]
 async fn futures_of_the_client_may_move_between_threads() {
     fn moves<T: Send>(value: T) -> T {
         value
