@@ -145,8 +145,8 @@ impl Coordinator {
             rows.reverse();
         }
         log.spent.1 += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-        // A get that must wait cannot rely on an entry that may still fail.
-        if resolved.waiter == LogWaiter::Nobody || !resolved.read.target.entry.settings.merge_at_write {
+        // Other readers can rely on an unfinished entry only if its failure is counted as a miss.
+        if resolved.waiter == LogWaiter::Nobody {
             log.remember(ctx.now, &resolved, fingerprint);
         }
         let log = KeyspaceEntry::log_name(&resolved.read.target.entry.name);

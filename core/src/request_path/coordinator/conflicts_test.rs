@@ -2,7 +2,9 @@ use crate::base::id::RequestId;
 use crate::base::key;
 use crate::base::mutant::Mutant;
 use crate::cluster::conflict::{Answer, EntryId, INDEX, LogEntry};
-use crate::model::catalog::{Change, DeleteSemantics, KeyspaceEntry, Policy, Settings};
+use crate::model::catalog::{
+    Change, DeleteSemantics, KeyspaceEntry, Policy, Settings, WRITE_BACK_DELAY_MS_DEFAULT,
+};
 use crate::model::plugin::PluginCall;
 use crate::model::request::*;
 use crate::protocol::admin::{AdminReply, AdminRequest};
@@ -111,6 +113,26 @@ fn attaching_a_resolver_settles_and_logs_conflicts_that_nobody_reads() {
     cluster.plugin_works = true;
     (0..4_000).for_each(|_| cluster.advance(10));
     assert_eq!((open(&mut cluster).len(), log(&mut cluster).len()), (0, 300));
+}
+
+#[test]
+fn a_read_during_a_failing_write_back_counts_a_miss() {
+    let mut cluster = logged(union());
+    conflict(&mut cluster, "key", ["a", "b"]);
+    cluster.hung_disks.extend(0..3);
+    cluster.get(0, Level::All);
+    let count = |cluster: &Cluster, metric: &str| -> f64 {
+        let metrics = cluster.nodes.iter().flat_map(|node| node.status(cluster.now).metrics);
+        metrics.filter(|(name, ..)| *name == metric).map(|(.., count)| count).sum()
+    };
+    cluster.run_for(u64::from(WRITE_BACK_DELAY_MS_DEFAULT) + 500);
+    let before = count(&cluster, "conflict_log_misses");
+    for node in 0..3 {
+        assert_eq!(values(&cluster.get(node, Level::All)), ["a b"]);
+    }
+    cluster.run_for(10_000);
+    assert!(count(&cluster, "write_backs_postponed") > 0.0);
+    assert_eq!(count(&cluster, "conflict_log_misses") - before, 3.0);
 }
 
 #[test]
