@@ -31,9 +31,9 @@ class Key {
   }
 }
 
-async function start(t: TestContext, ids: number[], { strict = true } = {}) {
+async function start(t: TestContext, ids: number[], { strict = true, attemptsMax = 10 } = {}) {
   const [node, key] = [new RoomNode(), new Key()];
-  const options = await node.connect(t);
+  const options = await node.connect(t, { attemptsMax });
   const gateway = new Gateway({ ...options, documents: options.documents.with({ strict }) });
   const open = async () => {
     const identity = new Identity(gateway, "note", {
@@ -378,7 +378,8 @@ test("two gateways can create a document at once", async (t) => {
 });
 
 test("uncertain writes of a record add only one entry", async (t) => {
-  const { node, room } = await start(t, [ADA]);
+  // The client's own retries would last until the room retries in the background, which adds another entry.
+  const { node, room } = await start(t, [ADA], { attemptsMax: 1 });
   const { records } = node;
   const before = records.entries.size;
   records.storesFailedPuts = true;

@@ -8,7 +8,8 @@ import * as Y from "yjs";
 import type { GatewayOptions } from "../src/gateway.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
-import { answer, failure, holding, scripted, written } from "./node.js";
+import type { ConnectOptions } from "../src/index.js";
+import { answer, failure, holding, type Script, scripted, written } from "./node.js";
 import { isRecordKey, Records } from "./records.js";
 import * as plugin from "./yjs-plugin.js";
 
@@ -74,9 +75,9 @@ export class RoomNode {
     this.#context = Buffer.from(`${String(this.#context)} again`);
   }
 
-  async connect(t: TestContext): Promise<GatewayOptions> {
+  async connect(t: TestContext, options?: ConnectOptions): Promise<GatewayOptions> {
     const gateway = this.#gateways++;
-    const db = await scripted(t, {
+    const script: Script = {
       describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: this.relayPolicy } } }),
       watch: (request) => this.#watch(request),
       query: (request) => this.#failRead() ?? this.#query(request),
@@ -117,7 +118,8 @@ export class RoomNode {
         this.relay.delete(String(sortKey));
         return this.#changed("relay");
       },
-    });
+    };
+    const db = await scripted(t, script, options);
     const onError = (error: Error) => this.errors.push(error);
     return {
       documents: db.keyspace("documents").with(this.isSloppy ? { strict: false } : {}),

@@ -53,7 +53,7 @@ fn restore_copies(pasts: &mut [Past], count: usize, resends: &Resends) {
     // A replay that goes back before one copy may pass any other, even one that all versions have.
     let is_shared =
         |copy: &Dot| pasts[..count].iter().all(|past| past.ancestors()[0].lineage.dots.contains(*copy));
-    if copies.iter().all(is_shared) {
+    if copies.iter().all(is_shared) || pasts.iter().all(|past| past.undo_logs.is_empty()) {
         return;
     }
     let mut bytes_left = UNDONE_BYTES_MAX;

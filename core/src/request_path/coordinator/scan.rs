@@ -162,7 +162,7 @@ fn possible_loggers(cluster_view: &ClusterView, target: &Target) -> Vec<NodeId> 
         let local = others.iter().copied().filter(|node| !cluster_view.is_remote(*node));
         // A primary that stays will log the repair of whatever only an unreachable replica has.
         let one_stays = local.clone().any(|node| loggers.contains(&node));
-        for node in local {
+        for node in local.filter(|node| !cluster_view.metadata_service.layout().is_absent(*node)) {
             if !loggers.contains(&node) && (!one_stays || cluster_view.is_reachable(node)) {
                 loggers.push(node);
             }

@@ -536,7 +536,7 @@ fn successors(place: &Placement, wanted: &ScanRequest, slot: Slot) -> Vec<NodeId
     if local.clone().any(|node| replica_map.primaries(token).contains(&node)) {
         return Vec::new();
     }
-    local.collect()
+    local.filter(|node| !place.metadata_service.layout().is_absent(*node)).collect()
 }
 
 /// Returns the reachable primaries in the order in which they are asked.
