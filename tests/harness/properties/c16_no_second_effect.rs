@@ -128,7 +128,9 @@ fn is_forgotten(history: &History, dot: Dot, at_us: u64) -> bool {
     for (later, fact) in &history.dots {
         let is_later =
             fact.key == first.key && fact.mark.is_some() && (fact.stamp, *later) > (first.stamp, dot);
-        if is_later && history.superseders.get(later).is_some_and(|by| by.iter().any(is_issued)) {
+        // A write replaces all attempts of what it has seen.
+        let mut superseders = history.attempts_of(*later).iter().filter_map(|it| history.superseders.get(it));
+        if is_later && superseders.any(|by| by.iter().any(is_issued)) {
             replaced += 1;
         }
     }

@@ -39,10 +39,19 @@ impl Descents {
         all.iter().all(|descent| descent.era == era).then_some(Descent { era, dots })
     }
 
-    /// Returns the descent of a read that returned `shown`, and whose token has this lineage.
-    fn of_read(&self, history: &History, key: KeyIndex, shown: &[Dot], lineage: &Lineage) -> Descent {
+    /// Returns the descent of a read that returned `shown`, and whose token has this lineage and has `seen` these dots.
+    fn of_read(
+        &self,
+        history: &History,
+        key: KeyIndex,
+        shown: &[Dot],
+        (lineage, seen): (&Lineage, &DotSet),
+    ) -> Descent {
         let mut read = history.deletes_within(key, &lineage.dots, END);
         read.extend(history.redundant_within(key, &lineage.dots));
+        // A retry that was deleted before the key was created again is not in the lineage, but still hides its attempt.
+        let attempts = history.writes_within(key, &lineage.dots).into_iter();
+        read.extend(attempts.filter(|dot| history.retries_of(*dot).any(|retry| seen.contains(*retry))));
         read.extend(shown);
         let descent = self.of(&read).filter(|descent| descent.era == lineage.era);
         descent.unwrap_or(Descent { era: lineage.era, dots: BTreeSet::new() })
@@ -52,21 +61,22 @@ impl Descents {
     pub fn on_reply(
         &mut self,
         history: &History,
-        (key, token, lineage): (KeyIndex, &Bytes, &Lineage),
+        (key, token, lineage, seen): (KeyIndex, &Bytes, &Lineage, &DotSet),
         shown: &[Dot],
         value: Option<Option<Bytes>>,
     ) {
-        let descent = self.of_read(history, key, shown, lineage);
+        let descent = self.of_read(history, key, shown, (lineage, seen));
         self.values.entry((key, descent.clone())).or_default().extend(value);
         self.of_token.insert(token.clone(), descent);
     }
 
-    /// Checks a version. `basis` is that of the client's request, if a client wrote it.
+    /// Checks a version of a state with this `context`. `basis` is that of the client's request, if a client wrote it.
     pub fn on_version(
         &mut self,
         history: &History,
         key: KeyIndex,
         (dot, version): &(Dot, Version),
+        context: &DotSet,
         basis: Option<&Basis>,
     ) -> Check {
         let Some(ancestry) = version.ancestry.as_ref().filter(|_| !self.of_dot.contains_key(dot)) else {
@@ -84,7 +94,7 @@ impl Descents {
             None => {
                 let mut read = ancestry.lineage.clone();
                 read.dots = read.dots.minus(&DotSet::single(*dot, dot.counter - 1));
-                let descent = self.of_read(history, key, &history.dots[dot].merged_from, &read);
+                let descent = self.of_read(history, key, &history.dots[dot].merged_from, (&read, context));
                 let seen = if version.receipt.is_some() { value.clone() } else { None };
                 self.values.entry((key, descent.clone())).or_default().insert(seen);
                 descent

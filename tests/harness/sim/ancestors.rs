@@ -20,7 +20,7 @@ impl World {
                 Some(Operation::Put { basis, .. } | Operation::Delete { basis, .. }) => Some(basis),
                 _ => None,
             };
-            self.descents.on_version(&self.history, key, entry, basis)?;
+            self.descents.on_version(&self.history, key, entry, siblings.seen(), basis)?;
         }
         Ok(())
     }
@@ -35,7 +35,12 @@ impl World {
         }
         let value =
             (reply.siblings.len() <= 1).then(|| reply.siblings.first().and_then(|one| one.content.clone()));
-        self.descents.on_reply(&self.history, (key, &reply.context, lineage), &dots, value.clone());
+        self.descents.on_reply(
+            &self.history,
+            (key, &reply.context, lineage, &context.seen),
+            &dots,
+            value.clone(),
+        );
         value.flatten()
     }
 
@@ -43,7 +48,12 @@ impl World {
     pub(super) fn note_write(&mut self, key: KeyIndex, dot: Dot, token: &Bytes, context: &Context) {
         if let Some(parent) = &context.parent {
             let value = self.history.dots.get(&dot).map(|fact| fact.value.clone());
-            self.descents.on_reply(&self.history, (key, token, &parent.lineage), &[dot], value);
+            self.descents.on_reply(
+                &self.history,
+                (key, token, &parent.lineage, &context.seen),
+                &[dot],
+                value,
+            );
         }
     }
 
