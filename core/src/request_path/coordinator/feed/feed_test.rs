@@ -672,6 +672,21 @@ fn a_listing_waits_for_a_successor() {
 }
 
 #[test]
+fn a_listing_skips_a_lost_successor() {
+    let mut cluster = lww(3);
+    write(&mut cluster, 0, 0..1);
+    let edits = Vec::from_iter((0..3).map(|node| Edit::Replace(name(node), name(cluster.invite(0)))));
+    cluster.holds = |_, message| matches!(message, Message::Transfer(..));
+    commit(&mut cluster, 0, edits);
+    cluster.crash(5, true);
+    cluster.run_for(20_000);
+    commit(&mut cluster, 0, vec![Edit::Lose(name(5))]);
+    // The other successors are a quorum, so the change is not aborted.
+    assert_eq!(cluster.nodes[0].metadata().layout.phase(), Some(Phase::Copy));
+    assert_eq!(Consumer::after_listing(&mut cluster).values.len(), 1);
+}
+
+#[test]
 fn a_delivered_state_survives_a_lost_disk() {
     assert_detects(Mutant::FeedDeliversMinority, |mutant| {
         let (mut cluster, mut consumer) = with_lone_write(mutant, 2);
