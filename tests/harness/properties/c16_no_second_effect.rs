@@ -107,7 +107,7 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
         if let Some(ack) = history.acknowledgements.iter().filter(supersedes).find(|ack| is_findable(ack))
             && is_findable(first)
             && !Exemption::FirstAttemptForgotten.applies_if(
-                matches!(end.joined, KeyState::Causal(_)) && is_forgotten(history, first.dot, issued_us),
+                matches!(end.joined, KeyState::Causal(_)) && is_forgotten(history, first.dot, dot),
             )
         {
             let text = format!("op {op} was acknowledged as {}, then {} superseded it", first.dot, ack.dot);
@@ -120,9 +120,10 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
     Ok(())
 }
 
-/// Returns whether, by `at_us`, enough later versions were replaced for the key to forget the request of `dot`.
-fn is_forgotten(history: &History, dot: Dot, at_us: u64) -> bool {
-    let Some(first) = history.dots.get(&dot) else { return false };
+/// Returns whether enough later versions were replaced for the key to forget the request of `dot`, before that
+/// request was applied `again`.
+fn is_forgotten(history: &History, dot: Dot, again: Dot) -> bool {
+    let (Some(first), Some(at_us)) = (history.dots.get(&dot), history.issued_us(again)) else { return false };
     let is_issued = |dot: &Dot| history.issued_us(*dot).is_some_and(|issued_us| issued_us <= at_us);
     let mut replaced = 0;
     for (later, fact) in &history.dots {
@@ -130,7 +131,7 @@ fn is_forgotten(history: &History, dot: Dot, at_us: u64) -> bool {
             fact.key == first.key && fact.mark.is_some() && (fact.stamp, *later) > (first.stamp, dot);
         // A write replaces all attempts of what it has seen.
         let mut superseders = history.attempts_of(*later).iter().filter_map(|it| history.superseders.get(it));
-        if is_later && superseders.any(|by| by.iter().any(is_issued)) {
+        if is_later && *later != again && is_issued(later) && superseders.any(|by| by.iter().any(is_issued)) {
             replaced += 1;
         }
     }
