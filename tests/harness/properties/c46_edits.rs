@@ -57,6 +57,8 @@ pub struct Ledger {
     pub stored: Vec<Stored>,
     /// For each version of a document, the machine and time of each write to a disk, including hints.
     pub copies: BTreeMap<Dot, Vec<(usize, u64)>>,
+    /// By machine and ticket, the `copies` whose writes have not succeeded yet, with their key and time.
+    pub unfinished_copies: BTreeMap<(usize, u64), Vec<(KeyIndex, Dot, u64)>>,
     /// The versions that the trace has described.
     pub traced: BTreeSet<Dot>,
     /// The deletes that clients sent.

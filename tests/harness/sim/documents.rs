@@ -433,7 +433,7 @@ impl World {
     }
 
     /// Returns the documents and the writes of a key that a node has, in its own copy and in hints.
-    fn stored_at(&self, node: usize, key: KeyIndex) -> (Vec<Document>, DotSet) {
+    pub(super) fn stored_at(&self, node: usize, key: KeyIndex) -> (Vec<Document>, DotSet) {
         let object = &self.history.keys[key].storage_key;
         let read = |storage_key: &[u8]| self.read_now(node, storage_key).ok().flatten();
         let mut records = Vec::from_iter(read(object));

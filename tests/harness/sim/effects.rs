@@ -79,7 +79,7 @@ impl World {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Write { ticket, ops, durability } => {
-                    self.check_ops(node, &ops)?;
+                    self.check_ops(node, ticket.0, &ops)?;
                     self.note_votes(node, &ops);
                     if durability == Durability::Sync {
                         self.machines[node].durable_writes.submitted(ticket.0, &ops);
@@ -447,6 +447,10 @@ impl World {
                 self.history.refused_after.insert(last_dot);
                 // The disk does not hold what the node last wrote.
                 self.last_seen.retain(|(whose, _), _| *whose != node);
+            } else {
+                for ticket in &tickets {
+                    self.history.ledger.unfinished_copies.remove(&(node, *ticket));
+                }
             }
             if !matches!(result, Err(Error::Poisoned { .. } | Error::Io { .. })) {
                 let promises = &mut self.machines[node].durable_writes;
