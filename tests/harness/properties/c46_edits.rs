@@ -46,6 +46,9 @@ impl Edit {
     }
 }
 
+/// The key and dot of a version, and when a machine began to write it.
+pub type UnfinishedCopy = (KeyIndex, Dot, u64);
+
 /// The edits of a run, and what became of them.
 #[derive(Debug, Default)]
 pub struct Ledger {
@@ -57,8 +60,8 @@ pub struct Ledger {
     pub stored: Vec<Stored>,
     /// For each version of a document, the machine and time of each write to a disk, including hints.
     pub copies: BTreeMap<Dot, Vec<(usize, u64)>>,
-    /// By machine and ticket, the `copies` whose writes have not succeeded yet, with their key and time.
-    pub unfinished_copies: BTreeMap<(usize, u64), Vec<(KeyIndex, Dot, u64)>>,
+    /// By machine and ticket, the `copies` whose writes have not succeeded yet.
+    pub unfinished_copies: BTreeMap<(usize, u64), Vec<UnfinishedCopy>>,
     /// The versions that the trace has described.
     pub traced: BTreeSet<Dot>,
     /// The deletes that clients sent.
