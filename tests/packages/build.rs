@@ -20,7 +20,7 @@ fn units(arguments: &[&str]) -> Vec<Value> {
 /// Describes how a unit is compiled.
 fn settings(unit: &Value) -> String {
     let mut profile = unit["profile"].clone();
-    // The profiles `dev` and `test` differ only in their names.
+    // Cargo shares a unit between profiles that give it the same settings.
     profile["name"].take();
     format!("{} {} {} {} {profile}", unit["pkg_id"], unit["features"], unit["target"]["name"], unit["mode"])
 }
@@ -40,8 +40,8 @@ fn plan(arguments: &[&str]) -> BTreeSet<(String, BTreeSet<String>)> {
 }
 
 #[test]
-fn tests_reuse_the_programs_build() {
-    let program = plan(&["build"]);
+fn tests_enable_no_other_features() {
+    let program = plan(&["build", "--profile", "test"]);
     let tests = plan(&["test", "--workspace"]);
     assert!(!program.is_empty());
     let again: Vec<&str> = program.difference(&tests).map(|(unit, _)| unit.as_str()).collect();
@@ -50,6 +50,17 @@ fn tests_reuse_the_programs_build() {
         "enable the tests' features in cli/Cargo.toml; compiled twice:\n{}",
         again.join("\n")
     );
+}
+
+#[test]
+fn test_profile_rebuilds_only_four_packages() {
+    let (program, tested) = (plan(&["build"]), plan(&["build", "--profile", "test"]));
+    let mut directories = BTreeSet::new();
+    for (unit, _) in program.difference(&tested) {
+        let (package, _) = unit.split_once('#').unwrap();
+        directories.insert(package.rsplit('/').next().unwrap());
+    }
+    assert_eq!(directories, BTreeSet::from(["cli", "core", "server", "storage"]));
 }
 
 #[test]
