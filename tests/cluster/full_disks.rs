@@ -7,7 +7,6 @@ use crate::members::{Operator, free_address};
 use anyhow::ensure;
 use merganser_client::{Client, Error, Quorum};
 use merganser_examples::{ensure_keyspace, wait_for_plugin};
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -50,11 +49,7 @@ async fn exhaustive_a_full_cluster_shows_the_way_out() {
     let dir = tempfile::tempdir().unwrap();
     let disks: Option<Vec<_>> =
         ["a", "b", "c"].iter().map(|name| SmallDisk::mount(dir.path().join(name))).collect();
-    let Some(disks) = disks else {
-        // The test harness would capture `eprintln!`.
-        let _ = writeln!(std::io::stderr(), "skipped the test of full disks: a tmpfs cannot be mounted");
-        return;
-    };
+    let disks = disks.expect("this test needs the right to mount a tmpfs");
     let operator = Operator { dir: dir.path(), node: free_address() };
     let mut nodes =
         vec![operator.serve(&format!("--address {} --dir a/node {SMALL_STORAGE}", operator.node))];
