@@ -98,9 +98,9 @@ pub enum Exemption {
     EditResent,
     /// retries.md, "Limits": clients have used two copies of an edit, so it takes the place of either.
     StoredTwice,
-    /// documents.md, "Which edit wins, and who is told": no node has the value from which a concurrent put was made.
+    /// reference/limitations.md, "Joins that choose an order": no node has the value from which a concurrent put was made.
     StepNotKept,
-    /// documents.md, "Which edit wins, and who is told": the winner changed, and a third coordinator had written.
+    /// reference/limitations.md, "Joins that choose an order": the winner changed, and a third coordinator had written.
     ThirdCoordinator,
     /// plugins.md: a report has only the first 64 discarded paths. The conflict log still has the edit as an input.
     ReportFull,
