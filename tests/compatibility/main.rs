@@ -21,4 +21,5 @@ mod release;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all)]
 mod releases;
+mod rolling;
 mod version;
