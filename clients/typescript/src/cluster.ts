@@ -102,7 +102,8 @@ export class Cluster {
   }
 
   /** Returns the limits of a request that begins now. */
-  begin({ timeoutMs, signal, traceparent, isSlow, urgentAttemptMs }: CallOptions): Attempt {
+  begin(options: CallOptions): Attempt {
+    const { timeoutMs, signal, traceparent, isSlow, urgentAttemptMs } = options;
     return {
       deadline: performance.now() + timeout("timeoutMs", timeoutMs ?? this.limits.timeoutMs),
       isExplicit: timeoutMs !== undefined || this.limits.isTimeoutExplicit,

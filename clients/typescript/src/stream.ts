@@ -68,7 +68,8 @@ export class Stream {
   }
 
   /** Resolves with the reply, or with nothing if the request was not sent and needs a unary call. */
-  send(id: bigint, message: Buffer, { deadline, signal, monitor }: Attempt): Promise<PipelineReply | undefined> {
+  send(id: bigint, message: Buffer, attempt: Attempt): Promise<PipelineReply | undefined> {
+    const { deadline, signal, monitor } = attempt;
     return new Promise((resolve, reject) => {
       const abandon = (): void => {
         const isSent = !pending.unsent;
