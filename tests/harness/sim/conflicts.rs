@@ -7,7 +7,7 @@ use crate::properties::{Check, violated};
 use merganser_core::base::id::{KeyspaceId, Millis};
 use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{KeyState, Register, Siblings, Version, codec};
+use merganser_core::model::version::{KeyState, Register, Siblings, codec};
 use merganser_core::protocol::event::Record;
 
 impl World {
@@ -31,9 +31,10 @@ impl World {
         }
         match record.map(codec::state) {
             Some(Ok(KeyState::Lww(Register { winner }))) => {
-                if let Some((_, row)) = &winner {
-                    self.conflict_log
-                        .on_expiry(storage_key::object(keyspace, key), self.end_of_retention(row));
+                if let Some(at) =
+                    winner.as_ref().map(|(_, row)| Millis(row.stamp.millis).after(CONFLICT_LOG_MS))
+                {
+                    self.conflict_log.on_expiry(storage_key::object(keyspace, key), at);
                 }
                 let Some(value) = winner.as_ref().and_then(|(_, row)| row.content.value()) else {
                     return Ok(());
@@ -47,16 +48,6 @@ impl World {
             }
             Some(other) => violated("C35", format!("a conflict log holds {other:?}")),
             None => Ok(()),
-        }
-    }
-
-    /// Returns when a row of a log may expire. A row that is written again is stamped above its first copy, but a
-    /// coordinator that goes by a clock which is far behind counts the retention from that clock (decisions/clocks.md).
-    fn end_of_retention(&self, row: &Version) -> Millis {
-        let stamped = Millis(row.stamp.millis);
-        match row.expires_at {
-            Some(at) if at < stamped && self.coverage.contains_key("fault ClockJump by far") => at,
-            _ => stamped.after(CONFLICT_LOG_MS),
         }
     }
 

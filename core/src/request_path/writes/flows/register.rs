@@ -7,12 +7,13 @@
 use super::{AppliedWrite, CommitContext, FlowContext, Input, Read, Step, Write};
 use crate::base::id::Millis;
 use crate::base::mutant::mutant;
-use crate::model::catalog::Policy;
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::quorum::Count;
 use crate::model::request::Problem;
 use crate::model::version::{KeyState, Register, Stamp};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::Condition;
+use crate::request_path::writes::change::Change;
 use crate::runtime::draft::Issued;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -56,6 +57,12 @@ fn read_for_timestamp(cx: &FlowContext) -> Option<Read> {
 /// Continues as if the client had seen the version that was found.
 fn order_after(cx: &mut FlowContext, found: &KeyState) -> Result<(), Problem> {
     let KeyState::Lww(Register { winner: Some((_, version)) }) = found else { return Ok(()) };
+    if KeyspaceEntry::is_log_name(&cx.write.target.entry.name)
+        && let Change::Put { expires_at, .. } = &mut cx.write.change
+    {
+        // A row of a conflict log is written again only to keep it, so a slow clock must not shorten its life.
+        *expires_at = (*expires_at).max(version.expires_at);
+    }
     if !cx.write.is_retry() {
         let context = cx.write.context.get_or_insert_default();
         context.stamp = context.stamp.max(Some(version.stamp));
