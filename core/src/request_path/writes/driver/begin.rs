@@ -53,6 +53,10 @@ impl Write {
             details: ReplyDetails::default(),
         }
     }
+
+    fn has_brought_base(&self) -> bool {
+        matches!(self.request, Some(Request { operation: Operation::Put { base: Some(_), .. }, .. }))
+    }
 }
 
 /// Builds an internal request for a key that needs a majority of the primaries. A write-back counts only its
@@ -137,6 +141,10 @@ impl Writes {
             }
             Some(RecentWrite::Writing { op, .. }) => {
                 if let Some(first) = self.writes.get_mut(&op) {
+                    // The running attempt may end by asking for the base that this one has brought.
+                    if write.has_brought_base() && !first.write.has_brought_base() {
+                        return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+                    }
                     first.write.origins.append(&mut write.origins);
                     return Ok(());
                 }
