@@ -52,7 +52,12 @@ impl Siblings {
             edits.iter().any(|edit| may_succeed(other, edit))
                 || (needs_merge && creations.iter().any(|creation| may_succeed(other, creation)))
         });
-        (!writes.is_empty()).then(|| MissingOriginal { writes, successor: successor.map(|(dot, _)| *dot) })
+        let mut successor = successor.map(|(dot, _)| *dot);
+        for creation in creations.iter().filter(|it| edits.iter().any(|edit| needs_merge_to_join(it, edit))) {
+            let dot = creation.ancestors()[0].dot;
+            successor = successor.or(dot.filter(|dot| complete.iter().any(|(visible, _)| visible == dot)));
+        }
+        (!writes.is_empty()).then_some(MissingOriginal { writes, successor })
     }
 
     /// Returns whether the versions must not be joined until it is known what became of an original.
@@ -163,6 +168,13 @@ fn may_succeed(other: &Past, edit: &Past) -> bool {
     (other.ancestors()[0].lineage.era.is_none() || shares_delete)
         && !other.may_contain(&lineage.dots)
         && (is_older || (lineage.follows_merge() && !shares_delete))
+}
+
+/// Returns whether a document that was created after a delete, which follows a missing merge, has no base with `edit`
+/// until that merge arrives. If it never does, the document is the successor, whichever of the two is older.
+fn needs_merge_to_join(creation: &Past, edit: &Past) -> bool {
+    let lineage = &edit.ancestors()[0].lineage;
+    creation.ancestors()[0].lineage.era != lineage.era && !creation.may_contain(&lineage.dots)
 }
 
 /// Returns whether `other` was created after a delete in an era, and `lineage` has that delete too. The era then

@@ -92,6 +92,28 @@ fn editors_delete_copies_nothing_into_a_successor() {
 }
 
 #[test]
+fn stale_put_joins_a_successor_of_a_stale_delete() {
+    let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
+    check(settings, "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
+        scene.update(a, "item=old title=old");
+        let (mut ada, mut eve) = (scene.read(a), scene.read(a));
+        scene.update(a, "cy=1");
+        scene.save(a, &mut eve, "eve=1");
+        scene.delete(b);
+        scene.await_collection();
+        scene.cut_off(a);
+        scene.save(a, &mut ada, "note=1");
+        // Eve's context follows a merge that no node has any more.
+        let delete = Operation::Delete { basis: Basis::Context(eve.context), request_id: scene.request_id() };
+        scene.send(b, &delete);
+        scene.update(b, "title=new");
+        scene.set_links(true);
+        scene.cluster.get(b, Level::All);
+        scene.cluster.run_for(5_000);
+    });
+}
+
+#[test]
 fn creations_after_one_delete_await_no_merge() {
     check(merge_at_write(), "ada=1 ben=1 cy=1 eve=1 id=1", &[], |scene, nodes @ [_, b, c]| {
         let mut ben = delete_without_merge(scene, nodes);
