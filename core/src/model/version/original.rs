@@ -38,7 +38,7 @@ impl Siblings {
             if missing.is_empty() {
                 complete.push((*dot, past));
             } else if precedes_creation(&missing, &past) {
-                creations.push(past.clone());
+                creations.push((*dot, past.clone()));
                 complete.push((*dot, past));
             } else {
                 edits.push(past);
@@ -50,13 +50,15 @@ impl Siblings {
             // Creations after one delete can be joined with each other. A document without an era needs their merge.
             let needs_merge = other.ancestors()[0].lineage.era.is_none();
             edits.iter().any(|edit| may_succeed(other, edit))
-                || (needs_merge && creations.iter().any(|creation| may_succeed(other, creation)))
+                || (needs_merge && creations.iter().any(|(_, creation)| may_succeed(other, creation)))
         });
-        let mut successor = successor.map(|(dot, _)| *dot);
-        for creation in creations.iter().filter(|it| edits.iter().any(|edit| needs_merge_to_join(it, edit))) {
-            let dot = creation.ancestors()[0].dot;
-            successor = successor.or(dot.filter(|dot| complete.iter().any(|(visible, _)| visible == dot)));
-        }
+        let successor = successor.or_else(|| {
+            creations.iter().find(|(dot, creation)| {
+                self.visible().any(|(visible, _)| visible == dot)
+                    && edits.iter().any(|edit| needs_merge_to_join(creation, edit))
+            })
+        });
+        let successor = successor.map(|(dot, _)| *dot);
         (!writes.is_empty()).then_some(MissingOriginal { writes, successor })
     }
 
@@ -174,7 +176,7 @@ fn may_succeed(other: &Past, edit: &Past) -> bool {
 /// until that merge arrives. If it never does, the document is the successor, whichever of the two is older.
 fn needs_merge_to_join(creation: &Past, edit: &Past) -> bool {
     let lineage = &edit.ancestors()[0].lineage;
-    creation.ancestors()[0].lineage.era != lineage.era && !creation.may_contain(&lineage.dots)
+    creation.ancestors()[0].lineage.intersection(lineage).is_none() && !creation.may_contain(&lineage.dots)
 }
 
 /// Returns whether `other` was created after a delete in an era, and `lineage` has that delete too. The era then
