@@ -3,6 +3,7 @@
 use crate::release::{program, releases_dir};
 use merganser_launcher::{Port, Process};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -29,6 +30,31 @@ pub(crate) struct Cluster {
     clock_offset_ms: i64,
 }
 
+/// Replaces the recorded ports of a configuration. Each is replaced once, because a new port may have the number
+/// of another recorded one.
+fn with_ports(config: &str, ports: &[[u16; 3]]) -> String {
+    let mut new_ports = BTreeMap::new();
+    for (recorded, [client, peer, _]) in (RECORDED_PORT..).zip(ports) {
+        new_ports.insert(format!("{recorded}\""), client);
+        new_ports.insert(format!("{}\"", recorded + 100), peer);
+    }
+    let mut result = String::new();
+    for line in config.lines() {
+        match line.rsplit_once(':').and_then(|(start, port)| Some((start, new_ports.get(port)?))) {
+            Some((start, port)) => result += &format!("{start}:{port}\"\n"),
+            None => result += &format!("{line}\n"),
+        }
+    }
+    result
+}
+
+#[test]
+fn each_port_is_replaced_once() {
+    let config = "client = \"h:27401\"\npeer = \"h:27501\"\nname = \"a\"\n";
+    let expected = "client = \"h:27501\"\npeer = \"h:14283\"\nname = \"a\"\n";
+    assert_eq!(with_ports(config, &[[27_501, 14_283, 14_284]]), expected);
+}
+
 impl Cluster {
     /// Unpacks a release's fixture, and reserves ports for its nodes.
     pub(crate) fn unpack(release: &str, fixture: &str) -> Cluster {
@@ -42,12 +68,8 @@ impl Cluster {
             fs::create_dir(&process_dir).unwrap();
             nodes.push(Process::new(process_dir));
             let path = dir.path().join(format!("{node}.toml"));
-            let mut config = fs::read_to_string(&path).unwrap();
-            for (recorded, [client, peer, _]) in (RECORDED_PORT..).zip(&ports) {
-                config = config.replace(&format!(":{recorded}"), &format!(":{client}"));
-                config = config.replace(&format!(":{}", recorded + 100), &format!(":{peer}"));
-            }
-            fs::write(path, config).unwrap();
+            let config = fs::read_to_string(&path).unwrap();
+            fs::write(path, with_ports(&config, &ports)).unwrap();
         }
         Cluster { dir, ports, nodes, clock_offset_ms: 0 }
     }
