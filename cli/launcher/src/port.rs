@@ -12,6 +12,10 @@ use tokio::net::TcpSocket;
 /// The range in which ports are picked. Outgoing connections ignore the lock, so it lies below their ephemeral
 /// ports, which by default start at 32768 on Linux and at 49152 on macOS.
 pub const PORT_RANGE: Range<u16> = 10_000..30_000;
+/// A node without `listen.admin` also listens 200 above its client port, and reserves nothing. Bases are therefore
+/// the first [`BASES_IN_BLOCK`] numbers of each block, so that neither they nor their peer ports lie 200 above another.
+const BLOCK: u16 = 400;
+const BASES_IN_BLOCK: u16 = 100;
 
 /// A TCP port on 127.0.0.1, which is reserved until this value is dropped.
 #[derive(Debug)]
@@ -47,8 +51,11 @@ impl Port {
     /// Reserves free ports at these offsets from a common base. For example, `[0, 100]` may give 12345 and 12445.
     pub fn at_offsets(offsets: &[u8]) -> io::Result<Vec<Port>> {
         // A random start avoids ports that were just released, and that their old clients may still dial.
-        let start = rand::random_range(PORT_RANGE);
+        let start = rand::random_range(PORT_RANGE) / BLOCK * BLOCK + rand::random_range(0..BASES_IN_BLOCK);
         for base in (start..PORT_RANGE.end).chain(PORT_RANGE.start..start) {
+            if base % BLOCK >= BASES_IN_BLOCK {
+                continue;
+            }
             let ports: io::Result<Vec<Port>> =
                 offsets.iter().map(|offset| Port::reserve(base + u16::from(*offset))).collect();
             match ports {
@@ -93,6 +100,12 @@ mod tests {
     fn port_with_listener_is_refused() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         assert!(Port::reserve(listener.local_addr().unwrap().port()).is_err());
+    }
+
+    #[test]
+    fn default_admin_ports_are_never_picked() {
+        let ports = Port::several(100).unwrap();
+        assert!(ports.iter().all(|port| port.number() % BLOCK < BASES_IN_BLOCK));
     }
 
     #[test]
