@@ -1,6 +1,6 @@
 //! C20, clocks: a node whose clock differs from the majority's does not order writes by it, a node with a
-//! correct clock does not report skew, and a wrong clock never leaves a key whose writes succeed without
-//! effect.
+//! correct clock that knows all others does not report skew, and a wrong clock never leaves a key whose writes
+//! succeed without effect.
 //!
 //! All times are offsets from the true time, in milliseconds. `sim::clocks` tracks what each node can know
 //! about the other clocks.

@@ -9,7 +9,7 @@ use crate::history::KeyIndex;
 use crate::properties::{Check, c32_moves, c42_level_pairs};
 use merganser_core::base::id::NodeId;
 use merganser_core::base::ring::{Datacenter, Primaries, ReplicaMap, token};
-use merganser_core::model::layout::{Layout, Phase};
+use merganser_core::model::layout::{Metadata, Phase};
 use merganser_core::model::version::{KeyState, codec};
 use std::collections::BTreeSet;
 
@@ -59,9 +59,12 @@ impl World {
         Ok(())
     }
 
-    /// Checks the phase change from the simulator's current layout to `next`.
-    pub(super) fn check_phase(&mut self, next: &Layout, replicas: &[ReplicaMap]) -> Check {
-        let losses = &self.history.losses;
+    /// Checks the phase change from the simulator's current layout to that of `metadata`.
+    pub(super) fn check_phase(&mut self, metadata: &Metadata, replicas: &[ReplicaMap]) -> Check {
+        let (next, losses) = (&metadata.layout, &self.history.losses);
+        // A recovery continues from the survivors' metadata, so it undoes a phase that only lost disks knew.
+        let is_undone =
+            metadata.head.generation != self.moves.generation && next.plan < self.moves.layout.plan;
         let Some(moving) = self.moves.layout.moving.as_ref().filter(|_| next.plan != self.moves.layout.plan)
         else {
             return Ok(());
@@ -82,7 +85,7 @@ impl World {
                         Exemption::CopyLost.excuse(check, may_lack_copy)?;
                     }
                 }
-                (Phase::Switch, Some(Phase::Copy | Phase::Join | Phase::Settled)) => {
+                (Phase::Switch, Some(Phase::Copy | Phase::Join | Phase::Settled)) if !is_undone => {
                     for holder in
                         self.machines.iter().filter(|it| read.contains(&it.id) || other.contains(&it.id))
                     {

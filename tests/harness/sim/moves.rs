@@ -53,7 +53,7 @@ pub(super) struct Moves {
     pub(super) left_unlisted: BTreeMap<NodeId, DiskId>,
     /// When the last change ended.
     ended_us: u64,
-    generation: u64,
+    pub(super) generation: u64,
     version: u64,
     /// For each key, every node that has held it in any ring.
     pub(super) holders: Vec<BTreeSet<NodeId>>,
@@ -306,7 +306,7 @@ impl World {
         let (layout, ring) = (&metadata.layout, metadata.layout.ring_after(&self.moves.ring));
         let replicas: Vec<_> =
             self.history.keys.iter().map(|key| replica_map(&self.first, metadata, &ring, key)).collect();
-        self.check_phase(layout, &replicas)?;
+        self.check_phase(metadata, &replicas)?;
         if layout.moving.is_none() {
             if self.moves.layout.moving.is_some() {
                 self.moves.ended_us = self.now_us;

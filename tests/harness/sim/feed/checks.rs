@@ -49,12 +49,14 @@ impl World {
         if self.consumers.all.is_empty() {
             return Ok(());
         }
+        // A state that is noted before the consumers catch up has been delivered afterwards.
+        let states = self.agreed_states();
         self.check_consumers()?;
         for consumer in self.consumers.all.iter_mut().filter(|consumer| !consumer.is_sleepy) {
             consumer.verified_us = self.now_us;
         }
         if self.options.replaces_disks == 1 && self.moves.factors.keys().all(|it| !self.has_single_copy(it)) {
-            self.replace_all_disks()?;
+            self.replace_all_disks(states)?;
         }
         for (index, after) in Vec::from_iter(self.consumers.all.iter().map(|it| it.request.0).enumerate()) {
             if std::mem::take(&mut self.consumers.all[index].is_sleepy) {
@@ -161,17 +163,28 @@ impl World {
         self.machines.inside().filter_map(move |machine| machine.durable_state(&self.options, &storage_key))
     }
 
-    /// Wipes one disk after another, each when the cluster has recovered from the last.
-    fn replace_all_disks(&mut self) -> Check {
-        self.trace.note(self.now_us, "==", [6, 0, 0], || "replacing all disks".into());
-        self.consumers.replacing_us = Some(self.now_us);
+    /// Returns the states of the consumers' keys by storage key. It omits a key whose replicas differ, for example
+    /// because one has yet to join its operands: that replica will store a change.
+    fn agreed_states(&self) -> BTreeMap<Bytes, KeyState> {
         let mut states = BTreeMap::new();
         for Consumer { keyspace, .. } in &self.consumers.all {
             for key in self.keys_of(keyspace) {
-                let storage_key = storage_key::object(KeyspaceEntry::id_of(keyspace), &key);
-                states.extend(self.stored_states(keyspace, &key).next().map(|state| (storage_key, state)));
+                let mut stored = self.stored_states(keyspace, &key);
+                if let Some(first) = stored.next()
+                    && stored.all(|state| state == first)
+                {
+                    states.insert(storage_key::object(KeyspaceEntry::id_of(keyspace), &key), first);
+                }
             }
         }
+        states
+    }
+
+    /// Wipes one disk after another, each when the cluster has recovered from the last. The consumers already have
+    /// `states`.
+    fn replace_all_disks(&mut self, states: BTreeMap<Bytes, KeyState>) -> Check {
+        self.trace.note(self.now_us, "==", [6, 0, 0], || "replacing all disks".into());
+        self.consumers.replacing_us = Some(self.now_us);
         self.consumers.quiet_states = Some(states);
         // Every machine that was declared lost has a new disk by now.
         (0..self.machines.len()).for_each(|node| self.machines[node].was_declared_lost = false);
