@@ -170,8 +170,8 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
         (
             problem(Code::Unavailable, Detail::ClockSkew(v1::ClockSkew { ahead_ms: -900, node: "b".into() })),
             "clock_skew",
-            "clock skew: node b is 900 ms behind the majority of members, so it rejects lww writes \
-             and writes with a TTL; nothing was changed",
+            "clock skew: node b is 900 ms behind other members, so it rejects writes whose order \
+             or expiry depends on its clock; nothing was changed",
         ),
         (
             problem(Code::Unavailable, Detail::NotServing(v1::NotServing { node: "b".into() })),

@@ -143,8 +143,8 @@ impl Error {
             }
             Error::Unresolved { reason } => format!("the key is unresolved: {reason}"),
             Error::ClockSkew { node, ahead_ms } => format!(
-                "clock skew: node {node} is {} ms {} the majority of members, so it rejects lww \
-                 writes and writes with a TTL; nothing was changed",
+                "clock skew: node {node} is {} ms {} other members, so it rejects writes \
+                 whose order or expiry depends on its clock; nothing was changed",
                 ahead_ms.unsigned_abs(),
                 if *ahead_ms < 0 { "behind" } else { "ahead of" }
             ),
@@ -262,7 +262,7 @@ impl Error {
                 "get the siblings: the plugin may resolve them later; otherwise delete the ones that \
                  it rejects, or put one value with their context"
             }
-            Error::ClockSkew { .. } => "use another node, and correct the clock of that machine (NTP)",
+            Error::ClockSkew { .. } => "use another node, and correct the wrong clock (NTP)",
             Error::NotServing { .. } => "use another node",
             Error::MissingRight { principal, .. } if principal.is_empty() => {
                 "provide an access token for this cluster (MERGANSER_TOKEN, --token-file), or a \

@@ -13,6 +13,7 @@ use crate::model::quorum::{Need, Requirement};
 use crate::model::request::Problem;
 use crate::model::target::Target;
 use crate::model::version::{Context, KeyState, Shown};
+use crate::runtime::step::StepContext;
 use crate::services::tombstone_gc::GcMarkers;
 use bytes::Bytes;
 
@@ -185,6 +186,16 @@ impl<'a> ClusterView<'a> {
         Err(Problem::InvalidArgument { field, reason: reason.into() })
     }
 
+    /// Fails if this node's clock may not order writes.
+    pub(crate) fn check_clock_for_order(&self, ctx: &mut StepContext) -> Result<(), Problem> {
+        self.membership.may_order(ctx.now).map_err(|ahead_ms| refuse_for_clock(ctx, ahead_ms))
+    }
+
+    /// Fails if this node's clock may not start a time to live.
+    pub(crate) fn check_clock_for_ttl(&self, ctx: &mut StepContext) -> Result<(), Problem> {
+        self.membership.may_start_ttl(ctx.now).map_err(|ahead_ms| refuse_for_clock(ctx, ahead_ms))
+    }
+
     /// Encodes and signs a context as a token for clients.
     pub(crate) fn context_token(&self, target: &Target, context: &Context) -> Bytes {
         let signer = self.metadata_service.token_signer();
@@ -207,4 +218,9 @@ impl<'a> ClusterView<'a> {
     pub(crate) fn verify_context_token(&self, target: &Target, token: &Bytes) -> Result<Context, Problem> {
         self.metadata_service.token_signer().open(target.entry.id, &target.key, token)
     }
+}
+
+fn refuse_for_clock(ctx: &mut StepContext, ahead_ms: i64) -> Problem {
+    ctx.counters.clock_refused += 1;
+    Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms }
 }

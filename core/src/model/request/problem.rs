@@ -197,9 +197,9 @@ pub enum Problem {
     },
     /// The node's clock is skewed, and the write's order or expiry depends on it (R15). Nothing was done.
     #[error(
-        "clock skew: the clock of node {node:?} is {} ms {} the majority's, so it rejects writes \
+        "clock skew: the clock of node {node:?} is {} ms {} the other nodes', so it rejects writes \
          whose order or expiry depends on the clock; nothing was done; try another node, and correct \
-         this node's clock",
+         the wrong clock",
         .ahead_ms.unsigned_abs(), if *.ahead_ms < 0 { "behind" } else { "ahead of" }
     )]
     ClockSkew {

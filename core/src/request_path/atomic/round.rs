@@ -256,6 +256,11 @@ impl Proposer {
             }
             if running_ms >= write.until_ms {
                 self.fail(ctx, *op, Problem::Late);
+            } else if write.ttl_ms.is_some()
+                && let Err(problem) = cluster_view.check_clock_for_ttl(ctx)
+            {
+                // The deadline is set here, and a clock that differs may have become known while the write waited.
+                self.fail(ctx, *op, problem);
             } else {
                 write.apply(ctx, &mut state, ballot, wall);
                 round.writer = Some(*op);

@@ -137,11 +137,8 @@ impl Write {
                 xxh3_64_with_seed(value, xxh3_64_with_seed(content_type.as_deref().unwrap_or_default(), 1));
         }
         let membership = cluster_view.membership;
-        if ttl_ms.is_some()
-            && let Err(ahead_ms) = membership.may_order(ctx.now)
-        {
-            ctx.counters.clock_refused += 1;
-            return Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms });
+        if ttl_ms.is_some() {
+            cluster_view.check_clock_for_ttl(ctx)?;
         }
         ctx.counters.writes += 1;
         // A retry's age does not include its own way here, which has used up part of its timeout.

@@ -6,7 +6,6 @@ use crate::model::request::{ApplyOptions, Basis, Problem};
 use crate::model::target::Target;
 use crate::model::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Shown, Stamp, Version};
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::step::StepContext;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -47,11 +46,9 @@ impl Change {
         }
     }
 
-    /// Returns whether the change's order or expiry depends on the clock.
-    pub(super) fn needs_clock(&self, policy: &Policy) -> bool {
-        let expires =
-            matches!(self, Change::Put { expires_at: Some(_), .. } | Change::Op { ttl_ms: Some(_), .. });
-        expires || *policy == Policy::Lww
+    /// Returns whether the change has a time to live.
+    pub(super) fn has_ttl(&self) -> bool {
+        matches!(self, Change::Put { expires_at: Some(_), .. } | Change::Op { ttl_ms: Some(_), .. })
     }
 
     /// Returns the version that a put or delete stores, and moves the value into it.
@@ -160,11 +157,4 @@ pub(super) fn of_operation(
         return Err(Problem::InvalidArgument { field: "extend_ttl", reason });
     }
     Ok(Change::Op { body, ttl_ms: time_to_live(cluster_view, target, ttl_ms)?, extend_ttl, query })
-}
-
-/// Fails if this node's clock is skewed.
-pub(super) fn check_clock(ctx: &mut StepContext, cluster_view: &ClusterView) -> Result<(), Problem> {
-    let Err(ahead_ms) = cluster_view.membership.may_order(ctx.now) else { return Ok(()) };
-    ctx.counters.clock_refused += 1;
-    Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms })
 }

@@ -114,6 +114,47 @@ fn an_isolated_node_checks_its_clock_against_its_last_measurements() {
 }
 
 #[test]
+fn no_ttl_starts_between_two_clocks_that_differ() {
+    for policy in [Policy::Lww, Policy::Siblings, Policy::Atomic] {
+        for wrong in [0, 1] {
+            let mut cluster = Cluster::new(3);
+            cluster.keyspace("k", policy.clone());
+            cluster.ahead_ms[wrong] = -HOUR_MS;
+            cluster.run_for(2_000);
+            // After their restart, n0 and n1 learn only each other's clocks.
+            cluster.isolate(2);
+            cluster.boot(0);
+            cluster.boot(1);
+            cluster.run_for(2_000);
+            let outcome = cluster.request(0, Level::Quorum, put("early", Some(60_000), 1));
+            let is_skew = matches!(outcome, Outcome::Failed(Problem::ClockSkew { .. }));
+            assert!(is_skew, "{policy:?}, n{wrong} is wrong: {outcome:?}");
+            cluster.wrote(0, Level::Quorum, "lasting", Basis::Blind);
+
+            cluster.ahead_ms[wrong] = 0;
+            cluster.run_for(2_000);
+            let outcome = cluster.request(0, Level::Quorum, put("timed", Some(60_000), 2));
+            assert!(matches!(outcome, Outcome::Wrote(_)), "{policy:?}, n{wrong} was wrong: {outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn two_members_count_a_ttl_by_the_slower_clock() {
+    let mut cluster = Cluster::new(2);
+    cluster.keyspace_with("k", Settings { n: 2, r: 2, w: 2, ..Settings::new(Policy::Siblings) });
+    cluster.ahead_ms[0] = HOUR_MS;
+    cluster.run_for(2_000);
+    assert!(matches!(cluster.request(0, Level::All, put("v", Some(10_000), 1)), Outcome::Wrote(_)));
+    for (after_ms, expected) in [(9_000, &["v"][..]), (2_000, &[])] {
+        cluster.run_for(after_ms);
+        for node in 0..2 {
+            assert_eq!(values(&cluster.get(node, Level::All)), expected);
+        }
+    }
+}
+
+#[test]
 fn every_member_knows_every_clock() {
     let mut cluster = Cluster::new(3);
     cluster.ahead_ms = vec![0, 300, HOUR_MS];

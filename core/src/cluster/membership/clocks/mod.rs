@@ -207,16 +207,38 @@ impl Membership {
         }
     }
 
-    /// Returns how far this node's clock is ahead of the slowest known one, if too few are known to tell
-    /// whether it is skewed.
+    /// Checks whether this node's clock may start a time to live. The error is its offset from a clock that
+    /// contradicts it.
+    ///
+    /// While too few clocks are known, any that differs may be the majority's. A deadline by the wrong one could
+    /// already have passed on all other nodes. Two members have no majority to wait for, and both use the slower clock.
+    pub(crate) fn may_start_ttl(&self, now: Millis) -> Result<(), i64> {
+        self.may_order(now)?;
+        if self.present().count() < 2 || !self.knows_too_few_clocks() {
+            return Ok(());
+        }
+        for clock in self.present().filter_map(|peer| peer.clock) {
+            let ahead_ms = clock.at(self.running_ms).surely_ahead_ms(self.own_lead_ms(now));
+            if ahead_ms.unsigned_abs() > SKEW_MS_MAX.into() {
+                return Err(clamped(ahead_ms));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether too few clocks are known to tell whether this node's is skewed.
+    fn knows_too_few_clocks(&self) -> bool {
+        let majority = self.clocks.majority.map_or(Lead::UNKNOWN, |known| known.at(self.running_ms));
+        majority.most_ms >= UNBOUNDED_MS / 2 && !mutant!(self, ClockUnchecked)
+    }
+
+    /// Returns how far this node's clock is ahead of the slowest known one, if too few are known.
     fn ahead_in_doubt_ms(&self, now: Millis) -> i128 {
-        let at_ms = self.running_ms;
-        let majority = self.clocks.majority.map_or(Lead::UNKNOWN, |known| known.at(at_ms));
-        if majority.most_ms < UNBOUNDED_MS / 2 || mutant!(self, ClockUnchecked) {
+        if !self.knows_too_few_clocks() {
             return 0;
         }
-        let known = self.peers.values().filter_map(|peer| peer.clock);
-        let slowest_ms = known.map(|clock| clock.at(at_ms).most_ms).min();
+        let known = self.present().filter_map(|peer| peer.clock);
+        let slowest_ms = known.map(|clock| clock.at(self.running_ms).most_ms).min();
         slowest_ms.map_or(0, |most_ms| (self.own_lead_ms(now) - most_ms).max(0))
     }
 

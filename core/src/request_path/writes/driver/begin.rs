@@ -3,6 +3,7 @@
 use super::{Flow, Input, Pending, Preparing, Running, State, Write, Writes};
 use crate::base::id::ActorId;
 use crate::base::mutant::mutant;
+use crate::model::catalog::Policy;
 use crate::model::quorum::{Count, Scope};
 use crate::model::recent::{RecentWrite, recent_id};
 use crate::model::request::{Basis, Operation, Problem, Request};
@@ -13,7 +14,7 @@ use crate::request_path::attempt::Attempt;
 use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
-use crate::request_path::writes::change::{check_base, check_clock, context_of, of_operation, time_to_live};
+use crate::request_path::writes::change::{check_base, context_of, of_operation, time_to_live};
 use crate::request_path::writes::{Change, Condition, RETRY_AFTER_MS, ReplyDetails};
 use crate::runtime::draft::Issued;
 use crate::runtime::step::{StepContext, Timer};
@@ -52,6 +53,12 @@ impl Write {
             until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
             details: ReplyDetails::default(),
         }
+    }
+
+    /// Returns whether a running attempt of this write does what this attempt would. For a rerun it may store another
+    /// value, and it may end by asking for the base that this attempt has brought.
+    fn has_result_of(&self, running: &Write) -> bool {
+        !self.is_rerun() && (running.has_brought_base() || !self.has_brought_base())
     }
 
     fn has_brought_base(&self) -> bool {
@@ -135,18 +142,18 @@ impl Writes {
             Some(earlier) if earlier.fingerprint() != attempt.identity => {
                 return Err(Problem::RequestIdReused);
             }
-            // The reply to the running attempt may describe another value.
-            Some(RecentWrite::Writing { .. }) if write.is_rerun() => {
-                return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
-            }
             Some(RecentWrite::Writing { op, .. }) => {
                 if let Some(first) = self.writes.get_mut(&op) {
-                    // The running attempt may end by asking for the base that this one has brought.
-                    if write.has_brought_base() && !first.write.has_brought_base() {
-                        return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+                    let busy = Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS };
+                    if !write.has_result_of(&first.write) {
+                        return Err(busy);
                     }
-                    first.write.origins.append(&mut write.origins);
-                    return Ok(());
+                    if (write.need, write.sloppy) == (first.write.need, first.write.sloppy) {
+                        first.write.origins.append(&mut write.origins);
+                        return Ok(());
+                    }
+                    // It waits for a quorum of its own, as it would if the running attempt had timed out.
+                    write.earlier = Some(first.state.issued().ok_or(busy)?);
                 }
             }
             Some(RecentWrite::Issued { dot, previous, stamp, .. }) => {
@@ -169,8 +176,10 @@ impl Writes {
         if !matches!(write.change, Change::Delete { .. }) {
             cluster_view.check_disk_space(&write.target, write.need, write.sloppy)?;
         }
-        if write.change.needs_clock(&write.target.entry.settings.policy) {
-            check_clock(ctx, cluster_view)?;
+        if write.change.has_ttl() {
+            cluster_view.check_clock_for_ttl(ctx)?;
+        } else if write.target.entry.settings.policy == Policy::Lww {
+            cluster_view.check_clock_for_order(ctx)?;
         }
         if !self.recent.ensure_capacity(cluster_view.membership.running_ms()) {
             ctx.counters.shed += 1;

@@ -3,6 +3,8 @@
 //! The driver alone holds the writes, sets their timers, and starts their reads and plugin calls.
 
 mod begin;
+#[cfg(test)]
+mod begin_test;
 mod commit;
 mod outcome;
 mod probes;
@@ -23,6 +25,7 @@ use crate::model::request::Acks;
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::log_level;
 use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::draft::Issued;
 use crate::runtime::step::{Component, StepContext, Timer};
 
 /// A write in progress.
@@ -38,6 +41,18 @@ pub(super) enum State {
     Replicating { applied_write: AppliedWrite, replication: Option<OpId> },
     /// A conditional write has met its quorum, and waits for the read that counts its siblings.
     Counting { applied_write: AppliedWrite, acks: Acks },
+}
+
+impl State {
+    /// Returns the write's dot, once it has one.
+    fn issued(&self) -> Option<Issued> {
+        match self {
+            State::Preparing(_) => None,
+            State::Replicating { applied_write, .. } | State::Counting { applied_write, .. } => {
+                Some(applied_write.issued)
+            }
+        }
+    }
 }
 
 pub(super) struct Preparing {

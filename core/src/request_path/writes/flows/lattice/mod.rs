@@ -29,7 +29,6 @@ use crate::model::request::{ANSWER_BYTES_MAX, ApplyOptions, Operation, Presence,
 use crate::model::version::fragments::StoredAttempt;
 use crate::model::version::{Context, DotSet, FragmentValue, Fragments, KeyState, ValidationStatus};
 use crate::request_path::cluster_view::ClusterView;
-use crate::request_path::writes::change::check_clock;
 use crate::runtime::draft::{Applied, Applying, Draft, Issued};
 use crate::runtime::plugin_calls::{key_info, plugin_failed, result_of_query};
 use crate::runtime::step::StepContext;
@@ -261,7 +260,7 @@ impl Write {
     ) -> Result<bool, Problem> {
         // Every write raises the state's timestamp, which can expire its value.
         if fragments.has_expiry() {
-            check_clock(ctx, cluster_view)?;
+            cluster_view.check_clock_for_order(ctx)?;
         }
         match &self.change {
             Change::Op { .. } | Change::Checkpoint { .. } => Ok(true),

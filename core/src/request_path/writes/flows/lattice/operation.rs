@@ -37,6 +37,10 @@ impl Lattice {
     ) -> Result<Commit<OperationStep>, Problem> {
         let CommitContext { ctx, issuer, shared, write, draft } = cx;
         write.may_take_effect(ctx, &issuer.cluster_view())?;
+        if write.change.has_ttl() {
+            // The deadline is set here, and a clock that differs may have become known while the write waited.
+            issuer.cluster_view().check_clock_for_ttl(ctx)?;
+        }
         let wall = issuer.membership.wall_time(ctx.now);
         let Some(live) = draft.live_fragments(wall, ctx) else {
             return Ok(Commit::Needs(OperationStep::Over));
