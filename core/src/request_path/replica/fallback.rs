@@ -40,6 +40,8 @@ impl Replica {
         if !is_fallback_for(&components.cluster_view(), &of, primary) {
             return Err(Refusal::NotFallback);
         }
+        // This node lacks the proposed state, and so may the primary. The hint must therefore stay whole.
+        components.gc_markers().withdraw_proposed(&of.storage_key);
         let Some((state, record)) = components.gc_markers().filter(&of, state, sent.record) else {
             if !components.gc_markers().is_collected(&of) {
                 // The state may still be needed, but this node has promised the GC round not to store it.
@@ -76,6 +78,9 @@ impl Replica {
         destination: Destination,
         state: KeyState,
     ) {
+        if destination != Destination::Object {
+            components.gc_markers().withdraw_proposed(&target.storage_key);
+        }
         let record = codec::record(&state);
         if let Some((state, record)) = components.gc_markers().filter(&target, state, record) {
             let job = Job::Sync { state, record: Some(record), completions: Vec::new() };

@@ -160,9 +160,8 @@ impl GcMarkers {
         is_awaited: bool,
         record: Record,
     ) -> Option<Record> {
-        let Some(gc_marker) = self.get(&storage_key::object(keyspace, key)) else {
-            return Some(record);
-        };
+        let storage_key = storage_key::object(keyspace, key);
+        let Some(gc_marker) = self.get(&storage_key) else { return Some(record) };
         let Ok(state) = codec::state(&record) else { return Some(record) };
         if gc_marker.is_of(&state) {
             // Sending the agreed state itself is harmless, and lets the receiver reply that the round is
@@ -171,6 +170,8 @@ impl GcMarkers {
         }
         match gc_marker.filter(&state) {
             Filtered::Unchanged => Some(record),
+            // The receiver may lack the proposed state, and would lose the covered versions without their successors.
+            Filtered::Rest(_) if self.is_proposed(&storage_key) => None,
             Filtered::Rest(rest) => Some(codec::record(&rest)),
             // The sender is waiting for an acknowledgement, so send what remains of the key.
             Filtered::Covered if is_awaited && gc_marker.is_reaped() => {

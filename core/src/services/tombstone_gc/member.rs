@@ -308,6 +308,7 @@ impl TombstoneGc {
         closed: bool,
     ) -> bool {
         let at_once = mutant!(cluster_view.config, RetireAtOnce).then(|| outline.clone());
+        self.gc_markers.withdraw_proposed(&target.storage_key);
         let older = self.gc_markers.get(&target.storage_key);
         let older = older.as_deref();
         let same = older.filter(|older| closed && older.is_of(&outline));

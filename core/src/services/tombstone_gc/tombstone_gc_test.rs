@@ -2,17 +2,18 @@
 
 use super::CollectionView;
 use super::walk::PAGE_RECORDS_MAX;
-use crate::base::id::{NodeId, OpId, RequestId};
+use crate::base::id::{ActorId, Dot, NodeId, OpId, RequestId};
 use crate::base::ring::PlanVersion;
 use crate::model::catalog::{DeleteSemantics, Policy, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Presence};
 use crate::model::storage_key;
-use crate::model::version::{KeyState, codec};
+use crate::model::version::{DotSet, KeyState, codec};
 use crate::node::Node;
 use crate::protocol::event::{Effect, Effects, Event, Record};
 use crate::protocol::message::Message;
 use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate, TombstoneGcMessage};
 use crate::scenario::{Cluster, named, values};
+use crate::services::handoff;
 use bytes::Bytes;
 
 const PERIODS: usize = 40;
@@ -223,6 +224,41 @@ fn a_replica_that_holds_something_else_keeps_all_of_them_from_collecting() {
     assert_eq!(cluster.get(behind, Level::All).presence, Presence::Deleted, "and is repaired by a read");
     run_periods(&mut cluster);
     assert!(is_collected(&cluster), "{:?}", held(&cluster));
+}
+
+#[test]
+fn a_hint_stays_whole_while_a_primary_lacks_the_proposed_state() {
+    let mut cluster = cluster(4, Settings::new(Policy::Siblings));
+    put(&mut cluster, 0, "v");
+    let (before, owner) = (held(&cluster), owner(&cluster));
+    let fallback = before.iter().position(Option::is_none).expect("one node is no primary");
+    let behind = (0..4).find(|node| ![owner, fallback].contains(node)).expect("there are three primaries");
+    let (old, target) = (before[behind].clone().expect("it is stored"), target(&cluster.nodes[0]));
+    let context = cluster.get(owner, Level::All).context;
+    delete(&mut cluster, owner, context);
+    cluster.disks[behind].insert(target.storage_key.clone(), codec::record(&old));
+    run_periods(&mut cluster);
+    assert_eq!(views(&cluster)[fallback].gc_markers, 1, "the fallback replica has confirmed");
+
+    let KeyState::Causal(mut hinted) = old else { panic!("the keyspace keeps siblings") };
+    let (last, version) = hinted.iter().next().cloned().expect("it has a version");
+    hinted.write(&DotSet::new(), Dot { actor: ActorId(!last.actor.0), counter: 1 }, 0, version);
+    let hinted = KeyState::Causal(hinted);
+    let message = Message::Hint {
+        plan: PlanVersion::FIRST,
+        op: OpId(1),
+        target: cluster.id(behind),
+        keyspace: target.entry.id,
+        key: target.key.clone(),
+        record: codec::record(&hinted),
+    };
+    cluster.queue.push_back((fallback, Event::Message { from: cluster.id(owner), message }));
+    cluster.run();
+    let (_, hint) = cluster.disks[fallback]
+        .iter()
+        .find(|(key, _)| storage_key::is_hint(key))
+        .expect("the hint is stored");
+    assert_eq!(handoff::hint(hint).unwrap().state, Some(codec::record(&hinted)));
 }
 
 #[test]

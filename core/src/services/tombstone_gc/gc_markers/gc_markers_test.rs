@@ -50,7 +50,37 @@ fn key(number: u32) -> Bytes {
 }
 
 fn insert(markers: &mut GcMarkers, number: u32, marker: GcMarker) {
+    propose(markers, number, marker);
+    markers.agree(&key(number));
+}
+
+fn propose(markers: &mut GcMarkers, number: u32, marker: GcMarker) {
     markers.insert(key(number), marker, vec![NodeId(1)], ACTIVE_MS);
+}
+
+#[test]
+fn proposed_marker_ends_with_its_round() {
+    let [expired, deleted, ..] = states();
+    let ends: [fn(&mut GcMarkers); 3] = [
+        |markers| markers.withdraw_proposed(&key(0)),
+        |markers| markers.age(ACTIVE_MS, &[], LIFETIME_MS),
+        |markers| markers.forget_unclosed(|_, _| false),
+    ];
+    for end in ends {
+        let mut markers = GcMarkers::default();
+        propose(&mut markers, 0, marker(&expired, GcAction::Remove, false, None));
+        end(&mut markers);
+        assert!(markers.is_empty());
+
+        let agreed = marker(&expired, GcAction::Remove, false, None);
+        insert(&mut markers, 0, agreed.clone());
+        propose(&mut markers, 0, marker(&deleted, GcAction::Remove, false, Some(&agreed)));
+        for _ in 0..2 {
+            end(&mut markers);
+            assert!(markers.get(&key(0)).unwrap().is_packed_form_of(&agreed));
+            assert!(!markers.holds(&key(0), OpId(1)));
+        }
+    }
 }
 
 #[test]
@@ -128,6 +158,7 @@ fn markers_age_only_while_their_scope_is_up() {
     for (number, scope) in [(0, [1, 2]), (1, [1, 3])] {
         let unclosed = marker(&states()[1], GcAction::Remove, false, None);
         markers.insert(key(number), unclosed, scope.map(NodeId).to_vec(), ACTIVE_MS);
+        markers.agree(&key(number));
     }
     let rows: [(u64, &[NodeId], _); 4] = [
         (60, &[], [true, true]),

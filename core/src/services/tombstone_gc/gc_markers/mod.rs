@@ -4,6 +4,9 @@
 //! While its round is in progress, a marker is *active*: it answers `Hold`, and tracks writes to its key. Afterwards it
 //! is `packed`. No marker is dropped for lack of memory, because that resurrects data. A full node confirms no more
 //! keys instead.
+//!
+//! Until its `Hold`, a marker is only *proposed*: some primaries may lack its state. No member closes before this one
+//! has held, so a proposed marker can be withdrawn, and it never outlasts its round.
 
 mod bucket;
 mod cohorts;
@@ -43,8 +46,24 @@ pub(crate) struct GcMarkers {
 
 struct ActiveEntry {
     entry: MarkerEntry,
-    /// The time until the marker is packed even if its round has not closed.
+    /// The time until the marker's round has timed out.
     remaining_ms: u64,
+    /// While the marker is proposed, the key's previous one.
+    replaced: Option<Box<MarkerEntry>>,
+}
+
+impl ActiveEntry {
+    fn is_proposed(&self) -> bool {
+        !self.entry.gc_marker.closed && !self.entry.gc_marker.is_agreed
+    }
+
+    /// Packs the marker that outlasts the round: this one, or the previous one if this is only proposed.
+    fn end_round(&self, storage_key: &Bytes, packed: &mut PackedMarkers) {
+        let lasting = if self.is_proposed() { self.replaced.as_deref() } else { Some(&self.entry) };
+        if let Some(entry) = lasting {
+            packed.insert(storage_key, entry);
+        }
+    }
 }
 
 struct MarkerEntry {
@@ -161,22 +180,39 @@ impl GcMarkers {
         }
     }
 
-    /// Inserts a marker, replacing the key's previous one. It stays active for at most `active_ms`.
+    /// Drops a key's marker if it is only proposed, which ends its round. The previous marker applies again.
+    pub(crate) fn withdraw_proposed(&mut self, storage_key: &Bytes) {
+        if self.is_proposed(storage_key)
+            && let Some(active) = self.active.remove(storage_key)
+        {
+            active.end_round(storage_key, &mut self.packed);
+        }
+    }
+
+    /// Returns whether a key has a marker that not all members are known to have confirmed.
+    pub(super) fn is_proposed(&self, storage_key: &Bytes) -> bool {
+        self.active.get(storage_key).is_some_and(ActiveEntry::is_proposed)
+    }
+
+    /// Inserts a marker, replacing the key's previous one, which must not be proposed. It stays active for at most
+    /// `active_ms`.
     pub(super) fn insert(&mut self, storage_key: Bytes, gc_marker: GcMarker, scope: Scope, active_ms: u64) {
+        debug_assert!(!self.is_proposed(&storage_key), "a marker inherits only what all members confirmed");
         let older = match self.active.remove(&storage_key) {
             Some(active) => Some(active.entry),
             None => self.packed.remove(&storage_key),
         };
+        let replaced = older.filter(|_| !gc_marker.closed).map(Box::new);
         let unclosed = (!gc_marker.closed).then(|| Unclosed {
             keyspace: storage_key::keyspace_of(&storage_key),
             slot: storage_key::slot_at(&storage_key),
-            last_closed: older.and_then(|older| match older.unclosed {
-                Some(unclosed) => unclosed.last_closed,
-                None => Some(Box::new(older.gc_marker)),
+            last_closed: replaced.as_ref().and_then(|older| match &older.unclosed {
+                Some(unclosed) => unclosed.last_closed.clone(),
+                None => Some(Box::new(older.gc_marker.clone())),
             }),
         });
         let entry = MarkerEntry { gc_marker, created: self.cohorts.add(scope), unclosed };
-        self.active.insert(storage_key, ActiveEntry { entry, remaining_ms: active_ms });
+        self.active.insert(storage_key, ActiveEntry { entry, remaining_ms: active_ms, replaced });
     }
 
     /// Packs a key's marker if it is closed. The stored state must have been dealt with.
@@ -191,7 +227,7 @@ impl GcMarkers {
     /// apply again, because clients' contexts may still name what those rounds removed.
     pub(super) fn forget_unclosed(&mut self, is_selected: impl Fn(KeyspaceId, Slot) -> bool) {
         for (storage_key, active) in self.active.extract_if(.., |_, active| !active.entry.gc_marker.closed) {
-            self.packed.insert(&storage_key, &active.entry);
+            active.end_round(&storage_key, &mut self.packed);
         }
         self.packed.map_unclosed(|mut entry| {
             if let Some(unclosed) = entry.unclosed.take_if(|it| is_selected(it.keyspace, it.slot)) {
@@ -209,8 +245,9 @@ impl GcMarkers {
 
     /// Records that all members have confirmed a key's state. Returns whether that is new.
     pub(super) fn agree(&mut self, storage_key: &Bytes) -> bool {
-        let Some(gc_marker) = self.active_mut(storage_key) else { return false };
-        !std::mem::replace(&mut gc_marker.is_agreed, true)
+        let Some(active) = self.active.get_mut(storage_key) else { return false };
+        active.replaced = None;
+        !std::mem::replace(&mut active.entry.gc_marker.is_agreed, true)
     }
 
     /// Withdraws this node's confirmation of a key's removal if `state` has gained a hidden version. Only the tombstone
@@ -223,13 +260,13 @@ impl GcMarkers {
         }
     }
 
-    /// Ages the markers by `by_ms`, except those whose scope includes a member in `away`. Packs those whose rounds have
+    /// Ages the markers by `by_ms`, except those whose scope includes a member in `away`. Ends the rounds that have
     /// timed out, and gradually drops those that are older than `lifetime_ms`.
     pub(super) fn age(&mut self, by_ms: u64, away: &[NodeId], lifetime_ms: u64) {
         self.active.retain(|storage_key, active| {
             active.remaining_ms = active.remaining_ms.saturating_sub(by_ms);
             if active.remaining_ms == 0 {
-                self.packed.insert(storage_key, &active.entry);
+                active.end_round(storage_key, &mut self.packed);
             }
             active.remaining_ms > 0
         });
