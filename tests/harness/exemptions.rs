@@ -90,6 +90,8 @@ pub enum Exemption {
     MarkCollected,
     /// P4: an addition to a set was stored twice, and its retry did not say that it was one.
     AdditionRetryUnmarked,
+    /// operations-once.md, "Limits": an unmarked retry and its first attempt were each followed by 128 operations.
+    CountRetryUnmarked,
     /// plugins.md, "Built-in plugins": a removal is refused, because its context cannot tell what it saw.
     RemovalUndecidable,
     /// P4: a resolution was stored while the delete was on its way, without ancestors or before protocol 9.

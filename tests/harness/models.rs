@@ -18,6 +18,9 @@ use merganser_core::model::version::DotSet;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
+/// How many of each actor's latest operations a counter keeps individually.
+const COUNTS_UNFOLDED: usize = 128;
+
 /// A client's operation on a built-in type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TypeOp {
@@ -249,6 +252,23 @@ impl Models {
             }
         });
         amounts.sum()
+    }
+
+    /// Returns the amounts of the attempts that a counter may have added again: no attempt of their request was marked
+    /// as a retry, and it and another were old enough to be folded.
+    pub fn folded_duplicates(&self, held: &Held) -> Vec<i128> {
+        let all = Vec::from_iter(held.iter().map(|index| &self.applications[index]));
+        let (mut folded_ops, mut amounts) = (BTreeSet::new(), Vec::new());
+        for application in &all {
+            let TypeOp::Count(amount) = application.what else { continue };
+            let is_marked = all.iter().any(|it| it.op == application.op && it.is_retry);
+            let later =
+                all.iter().filter(|it| it.dot.actor == application.dot.actor && it.dot > application.dot);
+            if !is_marked && later.count() >= COUNTS_UNFOLDED && !folded_ops.insert(application.op) {
+                amounts.push(i128::from(amount));
+            }
+        }
+        amounts
     }
 
     fn of_place<'a>(&'a self, held: &'a Held, place: u8) -> impl Iterator<Item = (usize, &'a Application)> {
