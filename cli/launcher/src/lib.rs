@@ -8,6 +8,6 @@ mod process;
 mod pump;
 
 pub use link::Link;
-pub use port::{PORT_RANGE, Port};
+pub use port::Port;
 pub use process::{Process, ProcessState, serve_command};
 pub use pump::{Route, Traffic};

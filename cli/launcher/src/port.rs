@@ -11,7 +11,7 @@ use tokio::net::TcpSocket;
 
 /// The range in which ports are picked. Outgoing connections ignore the lock, so it lies below their ephemeral
 /// ports, which by default start at 32768 on Linux and at 49152 on macOS.
-pub const PORT_RANGE: Range<u16> = 10_000..30_000;
+const PORT_RANGE: Range<u16> = 10_000..30_000;
 /// A node without `listen.admin` also listens 200 above its client port, and reserves nothing. Bases are therefore
 /// the first [`BASES_IN_BLOCK`] numbers of each block, so that neither they nor their peer ports lie 200 above another.
 const BLOCK: u16 = 400;
@@ -50,8 +50,7 @@ impl Port {
 
     /// Reserves free ports at these offsets from a common base. For example, `[0, 100]` may give 12345 and 12445.
     pub fn at_offsets(offsets: &[u8]) -> io::Result<Vec<Port>> {
-        // A random start avoids ports that were just released, and that their old clients may still dial.
-        let start = rand::random_range(PORT_RANGE) / BLOCK * BLOCK + rand::random_range(0..BASES_IN_BLOCK);
+        let start = Port::random_base();
         for base in (start..PORT_RANGE.end).chain(PORT_RANGE.start..start) {
             if base % BLOCK >= BASES_IN_BLOCK {
                 continue;
@@ -64,6 +63,12 @@ impl Port {
             }
         }
         Err(io::Error::new(io::ErrorKind::AddrInUse, format!("no port in {PORT_RANGE:?} is free")))
+    }
+
+    /// Returns a port at which to begin the search for free ones. A random one avoids ports that were just released,
+    /// and that their old clients may still dial.
+    pub fn random_base() -> u16 {
+        rand::random_range(PORT_RANGE) / BLOCK * BLOCK + rand::random_range(0..BASES_IN_BLOCK)
     }
 
     /// Returns the port's number.

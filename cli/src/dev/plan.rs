@@ -6,7 +6,6 @@ use crate::failure::Failure;
 use crate::serve::PEER_PORT_OFFSET;
 use anyhow::{Context as _, bail};
 use merganser_core::base::ring::Datacenter;
-use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
@@ -199,7 +198,7 @@ impl Plan {
     ) -> anyhow::Result<Vec<ReassignedPort>> {
         let any = base == Some(0);
         let base = match base {
-            Some(0) => Some(rand::rng().random_range(merganser_launcher::PORT_RANGE)),
+            Some(0) => Some(merganser_launcher::Port::random_base()),
             Some(base) => Some(base),
             None => None,
         };
