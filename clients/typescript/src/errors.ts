@@ -205,7 +205,7 @@ export class DiskFull extends MerganserError {
   readonly code = "disk_full";
 }
 
-/** The node's clock is wrong, and the write depends on it. */
+/** The node's clock differs from other nodes', and the write depends on it. */
 export class ClockSkew extends MerganserError {
   readonly code = "clock_skew";
 }

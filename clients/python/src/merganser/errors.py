@@ -206,7 +206,7 @@ class DiskFull(Error):
 
 
 class ClockSkew(Error):
-    """The node's clock is wrong, and the write depends on it."""
+    """The node's clock differs from other nodes', and the write depends on it."""
 
     code = "clock_skew"
     node: str
