@@ -15,7 +15,7 @@ use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::model::plugin::PluginOperation;
 use merganser_core::model::version::DotSet;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
 /// How many of each actor's latest operations a counter keeps individually.
@@ -121,6 +121,8 @@ pub struct Application {
 pub struct Models {
     applications: Vec<Application>,
     states: HashMap<Bytes, Rc<Held>>,
+    /// The applications that met another attempt of their request too late to be cancelled.
+    folded_duplicates: BTreeSet<usize>,
     /// Resolver results, with the ids of the writes in their inputs.
     resolved: HashMap<Bytes, Vec<u64>>,
     /// Answers to queries.
@@ -200,9 +202,13 @@ impl Models {
 
     /// Records that a plugin merged states. Returns `None` if no plugin produced one of the inputs.
     pub fn merged(&mut self, states: &[Bytes], after: &Bytes) -> Option<Rc<Held>> {
+        let inputs: Vec<Rc<Held>> = states.iter().map(|state| self.held(state)).collect::<Option<_>>()?;
         let mut held = Held::default();
-        for state in states {
-            held.join(self.states.get(state)?.as_ref());
+        for input in &inputs {
+            held.join(input);
+        }
+        if self.applications.len() > 2 * COUNTS_UNFOLDED {
+            self.note_folded_duplicates(&inputs);
         }
         Some(self.holds(after, &Rc::new(held)))
     }
@@ -254,17 +260,32 @@ impl Models {
         amounts.sum()
     }
 
-    /// Returns the amounts of the attempts that a counter may have added again: no attempt of their request was marked
-    /// as a retry, and it and another were old enough to be folded.
-    pub fn folded_duplicates(&self, held: &Held) -> Vec<i128> {
-        let all = Vec::from_iter(held.iter().map(|index| &self.applications[index]));
-        let (mut folded_ops, mut amounts) = (BTreeSet::new(), Vec::new());
-        for application in &all {
-            let TypeOp::Count(amount) = application.what else { continue };
-            let is_marked = all.iter().any(|it| it.op == application.op && it.is_retry);
-            let later =
-                all.iter().filter(|it| it.dot.actor == application.dot.actor && it.dot > application.dot);
-            if !is_marked && later.count() >= COUNTS_UNFOLDED && !folded_ops.insert(application.op) {
+    /// Records the attempts that a counter cannot cancel: they first meet in a merge of these states, each is old enough
+    /// to be folded, and none was marked as a retry.
+    fn note_folded_duplicates(&mut self, inputs: &[Rc<Held>]) {
+        let mut folded: BTreeMap<OpIndex, BTreeSet<usize>> = BTreeMap::new();
+        for held in inputs {
+            let mut all = Vec::from_iter(held.iter().map(|index| (self.applications[index].dot, index)));
+            all.sort_unstable();
+            for of_actor in all.chunk_by(|(a, _), (b, _)| a.actor == b.actor) {
+                for (_, index) in &of_actor[..of_actor.len().saturating_sub(COUNTS_UNFOLDED)] {
+                    folded.entry(self.applications[*index].op).or_default().insert(*index);
+                }
+            }
+        }
+        for attempts in folded.values() {
+            let have_met = inputs.iter().any(|held| attempts.iter().all(|index| held.contains(*index)));
+            if !have_met && attempts.iter().all(|index| !self.applications[*index].is_retry) {
+                self.folded_duplicates.extend(attempts.iter().skip(1));
+            }
+        }
+    }
+
+    /// Returns the amounts of the attempts in `held` that a counter may have added again.
+    pub fn duplicate_amounts(&self, held: &Held) -> Vec<i128> {
+        let mut amounts = Vec::new();
+        for index in self.folded_duplicates.iter().filter(|index| held.contains(**index)) {
+            if let TypeOp::Count(amount) = self.applications[*index].what {
                 amounts.push(i128::from(amount));
             }
         }

@@ -31,7 +31,7 @@ pub(super) fn on_reading(models: &Models, held: &Held, reading: &str) -> Check {
 /// Returns whether some of the duplicates that the counter could not cancel add up to exactly `excess`.
 fn is_sum_of_duplicates(models: &Models, held: &Held, excess: i128) -> bool {
     let mut sums = BTreeSet::from([0]);
-    for amount in models.folded_duplicates(held) {
+    for amount in models.duplicate_amounts(held) {
         sums.extend(Vec::from_iter(sums.iter().map(|sum| sum + amount)));
     }
     sums.contains(&excess)

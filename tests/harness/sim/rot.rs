@@ -76,11 +76,7 @@ impl World {
             return self.feed(node, Event::Damaged { ranges });
         }
         let unnoticed = rot.unnoticed.clone();
-        let is_deleted = |file: &PathBuf| self.machines[node].fs.files().iter().all(|(path, _)| path != file);
-        // Nothing reads the header of a value file, or its dead values. Once faults have ended, the file is in use, so
-        // a bit that the verifier does not find is among those.
-        let is_unread = |file: &PathBuf| self.healthy && file.extension().is_some_and(|it| it == "val");
-        if unnoticed.is_none_or(|file| is_deleted(&file) || is_unread(&file)) {
+        if unnoticed.is_none_or(|file| self.machines[node].fs.files().iter().all(|(path, _)| *path != file)) {
             self.count("rot repaired");
             self.machines[node].rot = None;
         }

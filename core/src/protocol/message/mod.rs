@@ -568,9 +568,9 @@ impl Message {
     /// Returns whether the message should still be sent.
     pub(crate) fn filter_states(
         &mut self,
-        filter: impl Fn(KeyspaceId, &Bytes, Option<OpId>, Record) -> Option<Record>,
+        mut filter: impl FnMut(KeyspaceId, &Bytes, Option<OpId>, Record) -> Option<Record>,
     ) -> bool {
-        let filter_one = |keyspace, key: &Bytes, op, record: &mut Record| {
+        let mut filter_one = |keyspace, key: &Bytes, op, record: &mut Record| {
             let left = filter(keyspace, key, op, std::mem::take(record));
             left.map(|left| *record = left).is_some()
         };

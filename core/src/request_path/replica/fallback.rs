@@ -40,8 +40,7 @@ impl Replica {
         if !is_fallback_for(&components.cluster_view(), &of, primary) {
             return Err(Refusal::NotFallback);
         }
-        // This node lacks the proposed state, and so may the primary. The hint must therefore stay whole.
-        components.gc_markers().withdraw_proposed(&of.storage_key);
+        components.gc_markers().keep_whole(&of.storage_key, &state);
         let Some((state, record)) = components.gc_markers().filter(&of, state, sent.record) else {
             if !components.gc_markers().is_collected(&of) {
                 // The state may still be needed, but this node has promised the GC round not to store it.
@@ -79,7 +78,7 @@ impl Replica {
         state: KeyState,
     ) {
         if destination != Destination::Object {
-            components.gc_markers().withdraw_proposed(&target.storage_key);
+            components.gc_markers().keep_whole(&target.storage_key, &state);
         }
         let record = codec::record(&state);
         if let Some((state, record)) = components.gc_markers().filter(&target, state, record) {

@@ -35,6 +35,16 @@ impl GcMarkers {
         }
     }
 
+    /// Withdraws a proposed marker that would change a state which is meant for other nodes. They may lack the proposed
+    /// state, and would lose the covered versions without getting their successors.
+    pub(crate) fn keep_whole(&mut self, storage_key: &Bytes, state: &KeyState) {
+        if self.is_proposed(storage_key)
+            && self.get(storage_key).is_some_and(|it| matches!(it.filter(state), Filtered::Rest(_)))
+        {
+            self.withdraw_proposed(storage_key);
+        }
+    }
+
     /// Like [`GcMarkers::filter`], for a record that is merged without being decoded.
     pub(crate) fn filter_record(&mut self, target: &Target, record: Record) -> Option<Record> {
         if self.get(&target.storage_key).is_none() {
@@ -128,7 +138,7 @@ impl GcMarkers {
 
     /// Removes what GC markers cover from the outgoing messages in `effects[first..]`. They may hold states
     /// that were read or received before a marker was created.
-    pub(crate) fn gate(&self, effects: &mut Effects, first: usize) {
+    pub(crate) fn gate(&mut self, effects: &mut Effects, first: usize) {
         if self.is_empty() || self.is_disabled {
             return;
         }
@@ -139,12 +149,18 @@ impl GcMarkers {
         if !effects[first..].iter().any(carries) {
             return;
         }
-        let may_leave = |keyspace, key: &Bytes, op: Option<OpId>, record| {
+        let mut may_leave = |keyspace, key: &Bytes, op: Option<OpId>, record| {
+            let storage_key = storage_key::object(keyspace, key);
+            if self.is_proposed(&storage_key)
+                && let Ok(state) = codec::state(&record)
+            {
+                self.keep_whole(&storage_key, &state);
+            }
             self.may_leave(keyspace, key, op.is_some(), record)
         };
         for mut effect in effects.split_off(first) {
             let is_left = match &mut effect {
-                Effect::Send { message, .. } => message.filter_states(may_leave),
+                Effect::Send { message, .. } => message.filter_states(&mut may_leave),
                 _ => true,
             };
             if is_left {
@@ -160,8 +176,9 @@ impl GcMarkers {
         is_awaited: bool,
         record: Record,
     ) -> Option<Record> {
-        let storage_key = storage_key::object(keyspace, key);
-        let Some(gc_marker) = self.get(&storage_key) else { return Some(record) };
+        let Some(gc_marker) = self.get(&storage_key::object(keyspace, key)) else {
+            return Some(record);
+        };
         let Ok(state) = codec::state(&record) else { return Some(record) };
         if gc_marker.is_of(&state) {
             // Sending the agreed state itself is harmless, and lets the receiver reply that the round is
@@ -170,8 +187,6 @@ impl GcMarkers {
         }
         match gc_marker.filter(&state) {
             Filtered::Unchanged => Some(record),
-            // The receiver may lack the proposed state, and would lose the covered versions without their successors.
-            Filtered::Rest(_) if self.is_proposed(&storage_key) => None,
             Filtered::Rest(rest) => Some(codec::record(&rest)),
             // The sender is waiting for an acknowledgement, so send what remains of the key.
             Filtered::Covered if is_awaited && gc_marker.is_reaped() => {

@@ -55,7 +55,11 @@ impl World {
         for consumer in self.consumers.all.iter_mut().filter(|consumer| !consumer.is_sleepy) {
             consumer.verified_us = self.now_us;
         }
-        if self.options.replaces_disks == 1 && self.moves.factors.keys().all(|it| !self.has_single_copy(it)) {
+        // A flipped bit that nothing reads, as in the header of a value file, is never repaired. Until then, the
+        // simulator lets no disk be lost.
+        let is_sound = self.machines.iter().all(|machine| machine.rot.is_none());
+        let has_copies = self.moves.factors.keys().all(|it| !self.has_single_copy(it));
+        if self.options.replaces_disks == 1 && is_sound && has_copies {
             self.replace_all_disks(states)?;
         }
         for (index, after) in Vec::from_iter(self.consumers.all.iter().map(|it| it.request.0).enumerate()) {

@@ -6,7 +6,7 @@
 //! keys instead.
 //!
 //! Until its `Hold`, a marker is only *proposed*: some primaries may lack its state. No member closes before this one
-//! has held, so a proposed marker can be withdrawn, and it never outlasts its round.
+//! has held, so a proposed marker can be withdrawn, and it is never packed.
 
 mod bucket;
 mod cohorts;
@@ -181,7 +181,7 @@ impl GcMarkers {
     }
 
     /// Drops a key's marker if it is only proposed, which ends its round. The previous marker applies again.
-    pub(crate) fn withdraw_proposed(&mut self, storage_key: &Bytes) {
+    pub(super) fn withdraw_proposed(&mut self, storage_key: &Bytes) {
         if self.is_proposed(storage_key)
             && let Some(active) = self.active.remove(storage_key)
         {
