@@ -137,6 +137,11 @@ impl<'a> Candidate<'a> {
         if !is_write_back && !self.version.request.is_some_and(|mark| is_duplicate(&others, mark)) {
             return false;
         }
+        let is_abandoned = self.version.request.is_some_and(|mark| state.seen().contains(mark.dot()));
+        if is_abandoned && self.version.requests().next().is_some() && !self.version.defers_era() {
+            // Nothing was merged into this attempt, so its retry had seen the same. Lineages of another era cannot show that.
+            return true;
+        }
         let mut rest = self.lineage.clone();
         for write in self.version.writes() {
             if write.kind == WriteKind::WriteBack || is_duplicate(&others, write.mark) {
@@ -144,7 +149,6 @@ impl<'a> Candidate<'a> {
             }
         }
         // A retry that has created the document again must keep its delete in force against the other values.
-        let is_abandoned = self.version.request.is_some_and(|mark| state.seen().contains(mark.dot()));
         if is_abandoned || others.iter().all(|other| other.version.is_delete()) {
             for write in state.requests().filter(|write| write.kind == WriteKind::Deleted) {
                 rest.dots = rest.dots.minus(&write.span());
@@ -254,6 +258,26 @@ mod tests {
             ..tombstone(&[ADA, BEN, dot], requests)
         };
         state.write(&dots(&[ADA, BEN]), dot, 0, version);
+    }
+
+    #[test]
+    fn unmerged_attempt_is_hidden_in_any_era() {
+        for (may_be_merged, hidden) in [(false, &[ADA][..]), (true, &[])] {
+            let mark = RequestMark::new(RequestId([1; 16]), 0);
+            let writes = vec![StoredRequest { dot: ADA, previous: 0, mark, kind: WriteKind::Edit }];
+            let requests = Requests { defers_era: may_be_merged, ..Requests::join(&[writes], REQUESTS_MAX) };
+            let attempt = Version {
+                content: Content::Value(Bytes::from_static(b"put")),
+                request: Some(mark),
+                ..tombstone(&[BEN, ADA], requests)
+            };
+            let mut delete = tombstone(&[DELETE], Requests::default());
+            delete.ancestry.as_mut().unwrap().lineage.era = Lineage::unknown(DELETE).era;
+            let mut state = Siblings::default();
+            state.write(&dots(&[BEN]), ADA, 0, attempt);
+            state.write(&mark.with_rank(1).earlier_attempts(), DELETE, 0, delete);
+            assert_eq!(state.redundant_dots(), hidden);
+        }
     }
 
     #[test]
