@@ -51,6 +51,10 @@ impl Siblings {
                 })
             }));
         }
+        // This rule comes last, because the attempt may be the only version that still shows others to be redundant.
+        redundant.extend(remove(&mut remaining, |candidate, others| {
+            !others.is_empty() && candidate.is_unmerged_leftover(self)
+        }));
         redundant
     }
 
@@ -112,6 +116,24 @@ impl<'a> Candidate<'a> {
         }
     }
 
+    /// Returns whether the key's context covers the version's attempt, because a retry has replaced it.
+    fn is_abandoned(&self, state: &Siblings) -> bool {
+        self.version.request.is_some_and(|mark| state.seen().contains(mark.dot()))
+    }
+
+    /// Returns whether the version is an abandoned attempt into which nothing was merged, and its retry has been
+    /// replaced. The retry had all that it has, even if the later writes are of an era that no longer lists this.
+    fn is_unmerged_leftover(&self, state: &Siblings) -> bool {
+        let Some(own) = self.version.requests().next() else { return false };
+        let is_other_attempt = |(dot, version): &(Dot, Version)| {
+            *dot != self.dot
+                && version.request.is_some_and(|mark| {
+                    mark.request() == own.mark.request() && !state.seen().contains(mark.dot())
+                })
+        };
+        !self.version.defers_era() && self.is_abandoned(state) && !state.iter().any(is_other_attempt)
+    }
+
     /// Returns whether the version is a document of the same era as `other`, and awaits no writes.
     fn can_replay_with(&self, other: &Candidate) -> bool {
         self.version.defers_era()
@@ -137,11 +159,6 @@ impl<'a> Candidate<'a> {
         if !is_write_back && !self.version.request.is_some_and(|mark| is_duplicate(&others, mark)) {
             return false;
         }
-        let is_abandoned = self.version.request.is_some_and(|mark| state.seen().contains(mark.dot()));
-        if is_abandoned && self.version.requests().next().is_some() && !self.version.defers_era() {
-            // Nothing was merged into this attempt, so its retry had seen the same. Lineages of another era cannot show that.
-            return true;
-        }
         let mut rest = self.lineage.clone();
         for write in self.version.writes() {
             if write.kind == WriteKind::WriteBack || is_duplicate(&others, write.mark) {
@@ -149,7 +166,7 @@ impl<'a> Candidate<'a> {
             }
         }
         // A retry that has created the document again must keep its delete in force against the other values.
-        if is_abandoned || others.iter().all(|other| other.version.is_delete()) {
+        if self.is_abandoned(state) || others.iter().all(|other| other.version.is_delete()) {
             for write in state.requests().filter(|write| write.kind == WriteKind::Deleted) {
                 rest.dots = rest.dots.minus(&write.span());
             }
@@ -262,8 +279,9 @@ mod tests {
 
     #[test]
     fn unmerged_attempt_is_hidden_in_any_era() {
+        // A merge may have added Ben's acknowledged write to the attempt alone.
         for (may_be_merged, hidden) in [(false, &[ADA][..]), (true, &[])] {
-            let mark = RequestMark::new(RequestId([1; 16]), 0);
+            let mark = RequestMark::new(RequestId([1; 16]), 0).with_rank(0);
             let writes = vec![StoredRequest { dot: ADA, previous: 0, mark, kind: WriteKind::Edit }];
             let requests = Requests { defers_era: may_be_merged, ..Requests::join(&[writes], REQUESTS_MAX) };
             let attempt = Version {

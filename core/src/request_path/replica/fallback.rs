@@ -78,7 +78,8 @@ impl Replica {
         state: KeyState,
     ) {
         if destination != Destination::Object {
-            components.gc_markers().keep_whole(&target.storage_key, &state);
+            // The write must build on the whole state, even if the marker covers all of it.
+            components.gc_markers().withdraw_proposed(&target.storage_key);
         }
         let record = codec::record(&state);
         if let Some((state, record)) = components.gc_markers().filter(&target, state, record) {

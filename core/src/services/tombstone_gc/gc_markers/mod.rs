@@ -181,7 +181,7 @@ impl GcMarkers {
     }
 
     /// Drops a key's marker if it is only proposed, which ends its round. The previous marker applies again.
-    pub(super) fn withdraw_proposed(&mut self, storage_key: &Bytes) {
+    pub(crate) fn withdraw_proposed(&mut self, storage_key: &Bytes) {
         if self.is_proposed(storage_key)
             && let Some(active) = self.active.remove(storage_key)
         {
