@@ -41,7 +41,10 @@ pub fn on_written(history: &History, key: KeyIndex, state: &KeyState, now: Milli
         |dot: &Dot, stamp: Stamp| collected.known.contains(dot) && collected.state.covers(*dot, stamp);
     let back: Vec<String> = match state {
         KeyState::Causal(siblings) => {
-            let values = siblings.values().filter(|(_, version)| !version.is_expired(now));
+            // A tombstone returns with the versions that it hides, which no reader gets.
+            let hidden = siblings.redundant_dots();
+            let values =
+                siblings.values().filter(|(dot, version)| !version.is_expired(now) && !hidden.contains(dot));
             let old = values.filter(|(dot, version)| is_old(dot, version.stamp));
             old.map(|(dot, _)| history.name(*dot)).collect()
         }
