@@ -119,13 +119,15 @@ impl FlowContext<'_, '_> {
         self.cluster_view.membership.wall_time(self.ctx.now)
     }
 
-    /// Returns the key's primaries and fallback replicas that have not answered a read.
+    /// Returns the nodes that may have a write of the key, and have not answered a read. During a membership change
+    /// those include its future primaries, which no read asks, but which may still have hints.
     fn silent_nodes(&self, read: &PreReadResult) -> Vec<NodeId> {
         let (replica_map, token) =
             (self.cluster_view.replica_map(&self.write.target), self.write.target.token);
-        let mut nodes = replica_map.fallbacks(token).to_vec();
-        nodes.retain(|node| replica_map.is_fallback(*node, token));
-        nodes.extend(self.write.primaries.iter());
+        let mut nodes = replica_map.scope(token);
+        if let Some((others, _)) = replica_map.other_primaries(token) {
+            nodes.extend(others.iter());
+        }
         nodes.retain(|node| !read.replied.contains(node));
         nodes
     }
