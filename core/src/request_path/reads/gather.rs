@@ -314,7 +314,11 @@ impl Read {
     fn ask(&self, ctx: &mut StepContext, op: OpId, to: NodeId) {
         debug_assert!(self.quorum.awaited_since(to).is_some(), "the quorum has recorded the request");
         let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
-        let unless = self.quorum.digest_of(ctx.config.node);
+        // A digest does not show whether operands are joined. A consumer hears of no further change from a replica that
+        // has joined them already, so it must get that form.
+        let may_lack_join = self.durable.is_some()
+            && matches!(&self.merged, KeyState::Lattice(operands) if operands.len() > 1);
+        let unless = self.quorum.digest_of(ctx.config.node).filter(|_| !may_lack_join);
         let as_fallback = !self.reads_copy_of(to);
         let (plan, is_local, is_durable) = (ctx.plan, self.is_local, self.needs_stored_copies());
         ctx.send(to, Message::Read { plan, op, keyspace, key, unless, as_fallback, is_local, is_durable });
