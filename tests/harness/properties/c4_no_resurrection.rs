@@ -41,7 +41,7 @@ pub fn on_written(history: &History, key: KeyIndex, state: &KeyState, now: Milli
         |dot: &Dot, stamp: Stamp| collected.known.contains(dot) && collected.state.covers(*dot, stamp);
     let back: Vec<String> = match state {
         KeyState::Causal(siblings) => {
-            // A tombstone returns with the versions that it hides, which no reader gets.
+            // No reader gets a hidden version, such as one that returns together with its tombstone.
             let hidden = siblings.redundant_dots();
             let values =
                 siblings.values().filter(|(dot, version)| !version.is_expired(now) && !hidden.contains(dot));

@@ -131,7 +131,8 @@ impl<'a> Candidate<'a> {
                     mark.request() == own.mark.request() && !state.seen().contains(mark.dot())
                 })
         };
-        !self.version.defers_era() && self.is_abandoned(state) && !state.iter().any(is_other_attempt)
+        let has_retry = || state.iter().chain(state.hidden()).any(is_other_attempt);
+        !self.version.defers_era() && self.is_abandoned(state) && !has_retry()
     }
 
     /// Returns whether the version is a document of the same era as `other`, and awaits no writes.

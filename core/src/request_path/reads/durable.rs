@@ -1,13 +1,14 @@
 //! The reads of the change feed, whose results must never be taken back.
 //!
 //! A consumer is told of a key again only when some replica stores a change. Such a read therefore differs from a
-//! get in two ways:
+//! get in three ways:
 //!
 //! - It includes each replica whose log entry the consumer is about to pass. A state that only this replica holds
 //!   may never be logged again, for example if it becomes the key's only replica. During a move, that includes
 //!   the replicas that are only written, although they do not count for the quorum.
 //! - It reads the disks, and waits until a quorum has stored the result. A state whose only disk is lost just
 //!   vanishes, and no log would tell the consumer.
+//! - If the local operands of a lattice are not joined, it fetches even the states that have the same digest.
 
 use super::{Awaits, Read, Reads};
 use crate::base::id::{NodeId, OpId};
