@@ -8,7 +8,7 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use futures::future::join_all;
-use merganser_client::Quorum;
+use merganser_client::{Quorum, proto::node_status::Health};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use serde_json::{Value, json};
 use std::{path::PathBuf, time::Instant};
@@ -33,10 +33,18 @@ pub(crate) fn connect(cluster: &LocalCluster) -> Value {
     json!({"op": "connect", "addresses": addresses, "tls": tls, "timeout_ms": 60_000, "attempt_timeout_ms": 20_000})
 }
 
-/// Waits until every node reaches all replicas and can run the counter's plugin.
+/// Waits until every node considers all others up, and can run the counter's plugin.
 pub(crate) async fn await_health(cluster: &LocalCluster) -> Result<()> {
     for address in cluster.addresses() {
         let client = cluster.client()?.follow_topology(false).connect([address]).await?;
+        // The write alone does not show this, because fallback replicas count for it.
+        eventually(async || {
+            for node in client.admin().status().await?.nodes {
+                ensure!(matches!(node.health(), Health::Self_ | Health::Up), "{node:?}");
+            }
+            Ok(())
+        })
+        .await?;
         let counters = client.keyspace("counters").with_write(Quorum::All);
         eventually(async || Ok(counters.apply("health", "+1").await?)).await?;
     }

@@ -185,7 +185,12 @@ impl Route<'_> {
         if self.is_library() {
             for policy in [Policy::Resolver, Policy::MergeAtRead] {
                 let get = self.key(policy.keyspace())?.op("document_get", json!({"read": "all"}));
-                same!(eventually(async || self.driver.ok(get.clone()).await).await?["json"], json!({"n": 2}));
+                // Even at this level, a fallback replica answers for a slow primary, and may lack the edits.
+                eventually(async || {
+                    same!(self.driver.ok(get.clone()).await?["json"], json!({"n": 2}));
+                    Ok(())
+                })
+                .await?;
             }
         }
         Ok(())
