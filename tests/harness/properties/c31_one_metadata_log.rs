@@ -12,14 +12,20 @@ use merganser_core::base::id::{DiskId, NodeId};
 use merganser_core::model::layout::{
     Ballot, ChangeId, Head, Layout, Ledger, Metadata, Relation, Vote, VoteRequest,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The machine, the boot and the ticket of a write.
+pub type WriteId = (usize, u64, u64);
 
 /// All metadata versions so far, and which disks have accepted or stored them.
 #[derive(Debug, Default)]
 pub struct MetadataLog {
     versions: Vec<(Head, Layout)>,
     accepted: Vec<(ChangeId, NodeId, DiskId)>,
-    stored: Vec<(ChangeId, NodeId, DiskId)>,
+    /// What has been accepted or stored by writes that have completed.
+    durable: Vec<(ChangeId, NodeId, DiskId)>,
+    /// The same for each write in progress.
+    unfinished: BTreeMap<WriteId, Vec<(ChangeId, NodeId, DiskId)>>,
     a_copy_took_part: bool,
     /// Whether the votes of a copied disk have produced two values for one version.
     pub is_forked: bool,
@@ -42,10 +48,17 @@ impl MetadataLog {
 
     /// Records that a node writes its ledger. `is_copy` means that the disk was restored from a copy or
     /// belongs to a duplicate process.
-    pub fn on_written(&mut self, node: NodeId, ledger: &Ledger, is_copy: bool) {
+    pub fn on_written(&mut self, write: WriteId, node: NodeId, ledger: &Ledger, is_copy: bool) {
         self.a_copy_took_part |= is_copy;
-        self.stored.push((id_of(ledger.metadata().head), node, ledger.disk()));
-        self.accepted.extend(ledger.accepted().map(|decree| (decree.id(), node, ledger.disk())));
+        let stored = (id_of(ledger.metadata().head), node, ledger.disk());
+        let accepted = ledger.accepted().map(|decree| (decree.id(), node, ledger.disk()));
+        self.accepted.extend(accepted);
+        self.unfinished.insert(write, [stored].into_iter().chain(accepted).collect());
+    }
+
+    /// Records that a write has succeeded. One that failed, as on a full disk, leaves nothing for a recovery to find.
+    pub fn on_completed(&mut self, write: WriteId) {
+        self.durable.extend(self.unfinished.remove(&write).unwrap_or_default());
     }
 
     /// Returns the layout of the preceding version, if no node has had this metadata before.
@@ -67,12 +80,13 @@ impl MetadataLog {
     /// Returns whether a recovery has chosen `recovered` among disks that never accepted or stored `lost`. It is
     /// then in a later generation, or it is what a survivor had accepted before.
     fn is_beyond_recovery(&self, lost: Head, recovered: &Metadata) -> bool {
-        let mut witnesses =
-            self.accepted.iter().chain(&self.stored).filter(|(what, ..)| *what == id_of(lost));
+        let mut witnesses = self.durable.iter().filter(|(what, ..)| *what == id_of(lost));
         let is_later = lost.generation < recovered.head.generation;
-        witnesses.all(|(_, node, disk)| {
-            self.named_lost.contains(node) || (is_later && recovered.layout.disks.get(node) != Some(disk))
-        })
+        let has_recovered = is_later || !self.named_lost.is_empty();
+        has_recovered
+            && witnesses.all(|(_, node, disk)| {
+                self.named_lost.contains(node) || (is_later && recovered.layout.disks.get(node) != Some(disk))
+            })
     }
 
     /// Checks metadata that a node has applied.

@@ -80,7 +80,7 @@ impl World {
             match effect {
                 Effect::Write { ticket, ops, durability } => {
                     self.check_ops(node, ticket.0, &ops)?;
-                    self.note_votes(node, &ops);
+                    self.note_votes(node, ticket.0, &ops);
                     if durability == Durability::Sync {
                         self.machines[node].durable_writes.submitted(ticket.0, &ops);
                     } else {
@@ -430,7 +430,7 @@ impl World {
         // A sync that nobody waits for may have failed, too.
         let mut poisoned =
             matches!(process.db.get_head(&storage_key::identity()), Err(Error::Poisoned { .. }));
-        let last_dot = process.node.last_dot();
+        let (boot, last_dot) = (process.boot, process.node.last_dot());
         for (tickets, result) in process.done.take() {
             poisoned |= matches!(result, Err(Error::Poisoned { .. } | Error::Io { .. }));
             let (first, count) = (tickets.first().copied().unwrap_or_default(), tickets.len() as u64);
@@ -450,6 +450,7 @@ impl World {
             } else {
                 for ticket in &tickets {
                     self.history.ledger.unfinished_copies.remove(&(node, *ticket));
+                    self.metadata_log.on_completed((node, boot, *ticket));
                 }
             }
             if !matches!(result, Err(Error::Poisoned { .. } | Error::Io { .. })) {

@@ -19,13 +19,18 @@ impl World {
     }
 
     /// Records the votes in a batch that a node writes, if there are any.
-    pub(super) fn note_votes(&mut self, node: usize, ops: &[WriteOp]) {
+    pub(super) fn note_votes(&mut self, node: usize, ticket: u64, ops: &[WriteOp]) {
         let machine = &self.machines[node];
         if let (Some(WriteOp::Put { key, .. }), Some(process)) = (ops.last(), &machine.process)
             && *key == storage_key::journal()
         {
             let is_copy = machine.is_rolled_back || node == self.machines.spare();
-            self.metadata_log.on_written(machine.id, process.node.ledger(), is_copy);
+            self.metadata_log.on_written(
+                (node, process.boot, ticket),
+                machine.id,
+                process.node.ledger(),
+                is_copy,
+            );
         }
     }
 

@@ -10,13 +10,17 @@ use crate::sim::world::{Due, World};
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::key;
-use merganser_core::model::request::{GetReply, Item, Operation, Outcome, Presence, Problem, ScanReply};
-use merganser_core::model::version::{Ballot, KeyState};
+use merganser_core::model::request::{
+    GetReply, Item, Operation, Outcome, Presence, Problem, ScanReply, UncertainCause,
+};
+use merganser_core::model::version::{Ballot, KeyState, SKEW_MS_MAX};
 
 /// The bit that distinguishes the tickets of these clients.
 pub(in crate::sim) const TICKET_BIT: u64 = 1 << 58;
 /// The maximum number of times that a write is sent.
 const ATTEMPTS_MAX: usize = 5;
+/// How many writes a key remembers, however old they are (docs/concepts/atomic.md).
+const WRITES_REMEMBERED: usize = 8;
 /// The share of retries that wait so long that the key may have forgotten the first attempt.
 const LATE_RETRY_PERMILLE: u64 = 300;
 const LATE_RETRY_US_MAX: u64 = 700_000;
@@ -109,6 +113,11 @@ impl World {
         let check = c51_atomic_progress::on_unserved(number, problem, begun_with_rot);
         let is_watch = matches!(self.atomic.sent[number].request.operation, Operation::Watch(_));
         match problem {
+            Some(Problem::Uncertain { cause: UncertainCause::Forgotten, .. })
+                if self.may_be_forgotten(number) =>
+            {
+                Exemption::AtomicAttemptForgotten.excuse(check, true)
+            }
             _ if begun_in_health => check,
             Some(Problem::Uncertain { .. }) => {
                 Exemption::UncertainInMove.excuse(check, !self.moves.is_still_since(begun_us))
@@ -116,6 +125,18 @@ impl World {
             Some(Problem::Overloaded { .. }) => Exemption::WatchInterrupted.excuse(check, is_watch),
             _ => check,
         }
+    }
+
+    /// Returns whether a request is a retry, and its key may have forgotten the first attempt by its age or by the number
+    /// of later writes.
+    fn may_be_forgotten(&self, number: usize) -> bool {
+        let writes = &self.atomic.history.writes;
+        let Some(index) = self.atomic.sent[number].write else { return false };
+        let [first, _, ..] = &writes[index].attempts[..] else { return false };
+        let window_ms = self.options.retry_window_ms;
+        let is_old = window_ms > 0 && (self.now_us - first.begun_us) / 1_000 + SKEW_MS_MAX >= window_ms;
+        let later = writes[index + 1..].iter().filter(|write| write.key == writes[index].key);
+        is_old || later.count() >= WRITES_REMEMBERED
     }
 
     /// Records the answer to a write, and schedules the client's next request.
