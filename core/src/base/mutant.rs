@@ -330,6 +330,8 @@ pub enum Mutant {
     BusyKeyKeepsAttempts,
     /// A long lineage begins a new era although another coordinator may be writing.
     EraDuringPartition,
+    /// A version of a new era does not keep the lineages of the eras that it has replaced.
+    EraForgetsWrites,
     /// A conditional put resolves siblings that only wait for writes from the other side of a network partition.
     ResolvesWhileWaiting,
     /// A get returns a join that discards an edit before the conflict log has it.

@@ -6,10 +6,16 @@
 //!
 //! They also keep the start of the era before. A node that was cut off when one era began can otherwise return just as
 //! the next begins, if the coordinators have crashed often meanwhile.
+//!
+//! Other eras cannot be undone, such as one that a client begins by resolving siblings. Their versions keep the lineages
+//! of the *replaced* eras only to show that a returning version adds nothing (see `redundant`).
 
-use super::{Lineage, Past, Siblings, Version};
+use super::{DotSet, Lineage, Past, Siblings, Version};
 use crate::base::id::Dot;
 use std::borrow::Cow;
+
+/// How many spans of replaced eras a version keeps. Each era counts as one more.
+const REPLACED_SPANS_MAX: usize = 512;
 
 impl Siblings {
     /// Returns the state without the eras that keep its versions from being compared, with each other or with the
@@ -54,12 +60,47 @@ impl Siblings {
         [first].into_iter().chain(second).cloned().collect()
     }
 
+    /// Returns the versions from which a client's lineage `read` descends, if that is of a hashed era. Its context alone
+    /// does not show them, because that may also cover dead writes which the client has never `seen`.
+    pub(crate) fn versions_behind(&self, seen: &DotSet, read: &Lineage) -> Vec<&(Dot, Version)> {
+        let mut covered = Vec::from_iter(self.iter().filter(|(dot, _)| seen.contains(*dot)));
+        let resolves_all = read.dots.is_empty()
+            && Lineage::of_siblings(&self.with_versions(covered.iter().copied().cloned().collect())) == *read;
+        if !resolves_all {
+            covered.retain(|(dot, version)| {
+                read.dots.contains(*dot) || read.begins_after(&Lineage::of_version(*dot, version))
+            });
+        }
+        covered
+    }
+
     fn era_starts(&self) -> Vec<Lineage> {
         let mut starts = Vec::from_iter(self.iter().flat_map(|(_, version)| version.era_starts()));
         starts.sort();
         starts.dedup();
         starts
     }
+}
+
+/// Returns one lineage for each `replaced` era, as far as they fit, in the same order. It leaves out what the new version
+/// lists anyway: the lineage that its client has `read`, and its `starts`.
+pub(crate) fn eras_to_keep(replaced: Vec<Lineage>, read: &Lineage, starts: &[Lineage]) -> Vec<Lineage> {
+    let mut eras: Vec<Lineage> = Vec::new();
+    for lineage in replaced {
+        if lineage.within(read) || starts.iter().any(|start| lineage.within(start)) {
+            continue;
+        }
+        match eras.iter_mut().find(|kept| kept.era == lineage.era) {
+            Some(kept) => kept.dots.join(&lineage.dots),
+            None => eras.push(lineage),
+        }
+    }
+    let mut spans = 0;
+    eras.retain(|era| {
+        spans += era.dots.spans().len() + 1;
+        spans <= REPLACED_SPANS_MAX
+    });
+    eras
 }
 
 /// Undoes the era that replaced `start`. The eras that began within it go first, because their versions return to it.
@@ -85,4 +126,35 @@ fn without_era(dot: Dot, version: &Version, start: &Lineage) -> Version {
         ancestry.past = past.encode();
     }
     version
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::ActorId;
+    use crate::model::version::{Content, Stamp};
+
+    #[test]
+    fn a_context_alone_makes_no_ancestor() {
+        let [ada, ben] = [1, 2].map(|actor| Dot { actor: ActorId(actor), counter: 1 });
+        let mut state = Siblings::default();
+        for dot in [ada, ben] {
+            let version = Version {
+                content: Content::Tombstone,
+                stamp: Stamp::default(),
+                content_type: None,
+                request: None,
+                receipt: None,
+                expires_at: None,
+                ancestry: None,
+            };
+            state.write(&DotSet::new(), dot, 0, version);
+        }
+        let behind = |read: &Lineage| {
+            Vec::from_iter(state.versions_behind(state.seen(), read).iter().map(|(dot, _)| *dot))
+        };
+        assert_eq!(behind(&Lineage::of_siblings(&state)), [ada, ben]);
+        assert_eq!(behind(&Lineage { dots: DotSet::only(ada), ..Lineage::unknown(ada) }), [ada]);
+        assert_eq!(behind(&Lineage::unknown(Dot { counter: 2, ..ada })), []);
+    }
 }

@@ -96,7 +96,15 @@ impl Lineage {
                 all = shown;
             }
         }
-        Lineage::union(all).for_client(siblings.iter().any(|(_, version)| version.defers_era()))
+        let mut union = Lineage::union(all);
+        if union.dots.is_empty() {
+            // A hidden version of an earlier era must not begin a new one, which no concurrent write could be joined with.
+            let of_visible = Lineage::union(siblings.visible().map(lineage_of).collect());
+            if !of_visible.dots.is_empty() {
+                union = of_visible;
+            }
+        }
+        union.for_client(siblings.iter().any(|(_, version)| version.defers_era()))
     }
 
     /// Returns the era, if it is a hash.

@@ -75,6 +75,18 @@ impl Siblings {
             || versions.iter().any(|version| version.unreceived.contains(mark))
     }
 
+    /// Returns the lineages of the earlier eras from which these versions descend. A version whose coordinator lacked its
+    /// parent has not inherited them, but that parent is then still here.
+    fn earlier_eras_of(&self, versions: &[&Candidate]) -> Vec<Lineage> {
+        let mut lineages = Vec::new();
+        for (dot, version) in self.iter().chain(self.hidden()) {
+            if versions.iter().any(|later| later.lineage.dots.contains(*dot)) {
+                lineages.extend(version.earlier_eras());
+            }
+        }
+        lineages
+    }
+
     /// Returns whether the request of some candidate is listed more than once. This saves comparing all pairs of lists.
     fn repeats_request_of(&self, candidates: &[Candidate]) -> bool {
         let own = BTreeSet::from_iter(
@@ -188,15 +200,26 @@ impl<'a> Candidate<'a> {
             rest.era = None;
         }
         // The others need not be comparable with each other, as when one of them follows a merge that is missing.
-        let theirs = DotSet::union(others.iter().map(|other| &other.lineage.dots));
-        let has_era = rest.era.is_none() || others.iter().any(|other| other.lineage.era == rest.era);
+        let earlier_eras = state.earlier_eras_of(&others);
+        let lineages = || others.iter().map(|other| &other.lineage).chain(&earlier_eras);
+        let theirs = DotSet::union(lineages().map(|lineage| &lineage.dots));
+        let is_theirs = |lineage: &Lineage| {
+            lineage.dots.within(&theirs)
+                && (lineage.era.is_none() || lineages().any(|it| it.era == lineage.era))
+        };
+        // The others may never have had an era that this version's coordinator has begun.
+        if let Some(start) =
+            self.version.era_starts().find(|start| rest.begins_after(start) && is_theirs(start))
+        {
+            rest.era = start.era;
+        }
         // An editor's value needs the very attempt that it follows, unless that was deleted.
         let is_needed = others.iter().any(|other| {
             !other.version.is_delete()
                 && other.lineage.starts_within(&self.lineage.dots)
                 && !other.lineage.starts_within(&theirs)
         });
-        has_era && rest.dots.within(&theirs) && (!is_needed || self.is_deleted(state, &others))
+        is_theirs(&rest) && (!is_needed || self.is_deleted(state, &others))
     }
 
     /// Returns whether a delete has seen an attempt of the version's request.

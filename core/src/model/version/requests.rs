@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   per write, newest first:  kind and actor, or 0 for an edit of the last actor │ counter │ length of its span │ mark, 16 B
-//!   if a coordinator has begun an era:  0, 0, 1 │ length │ the lineages that up to two eras stand for
+//!   after an era:  0, 0, 1 │ length │ the lineages that up to two eras stand for │ if any: 255, those of replaced eras
 //!   if the client named requests of unreceived writes:  0, 0, 0 │ per request: its hash, 8 B
 //! ```
 //!
@@ -23,6 +23,8 @@ const REQUEST_BYTES_MAX: usize = 1 + size_of::<ActorId>() + 2 * VARINT_BYTES_MAX
 /// there.
 const ERA_START: [u8; 3] = [0, 0, 1];
 const NAMED: [u8; 3] = [0, 0, 0];
+/// Follows the starts of eras if replaced eras come next. It reads as an invalid lineage.
+const REPLACED_ERAS: u8 = 255;
 
 /// A write, and the attempt that it stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,14 +111,21 @@ impl Requests {
         std::iter::from_fn(move || take_write(&mut rest, &mut actor)).take(REQUESTS_MAX)
     }
 
-    /// Appends the lineages that eras stand for (see `eras`). They must directly follow the writes.
-    pub(crate) fn add_era_starts(&mut self, starts: &[Lineage]) {
-        if starts.is_empty() {
+    /// Appends the lineages that eras stand for, and those of replaced eras (see `eras`). They must directly follow
+    /// the writes.
+    pub(crate) fn add_eras(&mut self, starts: &[Lineage], replaced: &[Lineage]) {
+        if starts.is_empty() && replaced.is_empty() {
             return;
         }
         let (mut list, mut encoded) = (BytesMut::from(&self.list[..]), BytesMut::new());
         for start in starts {
             start.put(&mut encoded);
+        }
+        if !replaced.is_empty() {
+            encoded.put_u8(REPLACED_ERAS);
+        }
+        for lineage in replaced {
+            lineage.put(&mut encoded);
         }
         list.put_slice(&ERA_START);
         list.bytes(&encoded);
@@ -156,7 +165,7 @@ impl Requests {
         named
     }
 
-    /// Returns the encoded starts of eras, which may be empty, and the rest of the list.
+    /// Returns the encoded lineages of earlier eras, which may be empty, and the rest of the list.
     fn after_writes(&self) -> Option<(&[u8], &[u8])> {
         let (mut rest, mut actor) = (&self.list[..], None);
         while !rest.starts_with(&NAMED) {
@@ -200,12 +209,29 @@ impl Version {
 
     /// Returns the lineages that the document's latest eras stand for, if a coordinator has begun any.
     pub(super) fn era_starts(&self) -> impl Iterator<Item = Lineage> {
+        let mut reader = self.encoded_eras();
+        std::iter::from_fn(move || Lineage::read(&mut reader).ok())
+    }
+
+    /// Returns the [`Version::era_starts`], and then the lineages of the replaced eras. The version descends from all
+    /// their writes.
+    pub(crate) fn earlier_eras(&self) -> Vec<Lineage> {
+        let (mut reader, mut lineages) = (self.encoded_eras(), Vec::new());
+        // The first run ends by reading `REPLACED_ERAS`.
+        for _ in 0..2 {
+            while let Ok(lineage) = Lineage::read(&mut reader) {
+                lineages.push(lineage);
+            }
+        }
+        lineages
+    }
+
+    fn encoded_eras(&self) -> Reader {
         // Most documents never have an era, and their puts should not decode the list for one.
         let ancestry = self.ancestry.as_ref().filter(|it| it.lineage.era.is_some() || it.lineage.is_long());
         let requests = ancestry.and_then(|ancestry| ancestry.requests.as_ref());
         let encoded = requests.and_then(|it| Some(it.list.slice_ref(it.after_writes()?.0)));
-        let mut reader = Reader::new(encoded.unwrap_or_default());
-        std::iter::from_fn(move || Lineage::read(&mut reader).ok())
+        Reader::new(encoded.unwrap_or_default())
     }
 
     /// Returns the writes that the version builds on and that its coordinator had not received, if there are any.
@@ -338,10 +364,14 @@ mod tests {
         let stored = Requests { list: Bytes::from(parts.concat()), ..Requests::default() };
 
         let mut encoded = Requests::join(std::slice::from_ref(&writes), REQUESTS_MAX);
-        encoded.add_era_starts(std::slice::from_ref(&start));
+        encoded.add_eras(std::slice::from_ref(&start), &[]);
         assert_eq!(encoded, stored);
         assert_eq!(Vec::from_iter(stored.iter()), writes);
         assert_eq!(stored.after_writes().unwrap().0, start_bytes);
-        assert_eq!(Lineage::read(&mut Reader::new(Bytes::copy_from_slice(start_bytes))), Ok(start));
+        assert_eq!(Lineage::read(&mut Reader::new(Bytes::copy_from_slice(start_bytes))), Ok(start.clone()));
+
+        let mut encoded = Requests::default();
+        encoded.add_eras(&[], &[start]);
+        assert_eq!(encoded.list, [&[0, 0, 1, 13, 255], start_bytes].concat());
     }
 }

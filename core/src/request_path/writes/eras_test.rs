@@ -342,3 +342,82 @@ fn resolution_is_not_joined_by_a_guess() {
         }
     }
 }
+
+/// Lets a client on node `b` begin an era, by resolving siblings that wait for Ada's save on node `a`. It then joins
+/// the two sides, and a client resolves their versions to `id=2`.
+fn resolve_across_eras(scene: &mut Scene, a: usize, b: usize) {
+    let mut ada = scene.read(a);
+    scene.update(a, "cy=1");
+    scene.save(a, &mut ada, "ada=1");
+    scene.update(b, "dan=1");
+    scene.save(b, &mut ada, "ada=2");
+    for _ in 0..2 {
+        let siblings = scene.read(b);
+        assert!(siblings.document.contains(" | "), "{}", siblings.document);
+        let resolution = scene.put("id=2", Basis::Context(siblings.context), None, None);
+        scene.send(b, &resolution);
+        scene.deliver(a, b);
+    }
+    scene.deliver(b, a);
+}
+
+/// Leaves an attempt on node `c` alone, which may build on an `acknowledged` edit there.
+fn abandon_attempt(scene: &mut Scene, [a, b, c]: [usize; 3], acknowledged: Option<&str>) {
+    scene.split_at("id=1");
+    if let Some(change) = acknowledged {
+        scene.update(c, change);
+    }
+    let patch = scene.patch("ben=1");
+    scene.send(c, &patch);
+    scene.retry(b, &patch);
+    scene.deliver(b, a);
+}
+
+#[test]
+fn attempt_stays_hidden_in_later_eras() {
+    check(merge_at_write(), "id=2 n=70", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+        abandon_attempt(scene, order, None);
+        resolve_across_eras(scene, a, b);
+        scene.count(a, "n", 70);
+    });
+    check(merge_at_write(), GONE, &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+        abandon_attempt(scene, order, None);
+        for _ in 0..25 {
+            resolve_across_eras(scene, a, b);
+            scene.update(a, "id=1");
+            scene.deliver(a, b);
+        }
+        scene.delete(a);
+    });
+}
+
+#[test]
+fn attempt_stays_hidden_beside_a_lagging_write() {
+    check(merge_at_write(), GONE, &[Mutant::EraForgetsWrites], |scene, order @ [a, b, c]| {
+        abandon_attempt(scene, order, None);
+        resolve_across_eras(scene, a, b);
+        let basis = Basis::Context(scene.read(a).context);
+        let delete = Operation::Delete { basis, request_id: scene.request_id() };
+        scene.send(c, &delete);
+    });
+}
+
+#[test]
+fn hidden_attempt_begins_no_era() {
+    check(merge_at_write(), "cy=2 dan=2 id=2", &[], |scene, order @ [a, b, c]| {
+        abandon_attempt(scene, order, None);
+        resolve_across_eras(scene, a, b);
+        scene.deliver(c, a);
+        scene.update(a, "cy=2");
+        scene.update(b, "dan=2");
+    });
+}
+
+#[test]
+fn later_era_hides_no_acknowledged_edit() {
+    check(merge_at_write(), "ben=1 eve=1 id=1", &[], |scene, order @ [a, b, _]| {
+        abandon_attempt(scene, order, Some("eve=1"));
+        resolve_across_eras(scene, a, b);
+        scene.delete(a);
+    });
+}

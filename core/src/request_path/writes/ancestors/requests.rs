@@ -4,8 +4,8 @@ use super::Sources;
 use crate::base::mutant::mutant;
 use crate::model::catalog::DeleteSemantics;
 use crate::model::version::{
-    DotSet, Era, FIRST_ATTEMPTS, Lineage, REQUESTS_MAX, Requests, StoredRequest, WriteKind,
-    is_document_missing,
+    DotSet, Era, FIRST_ATTEMPTS, Lineage, REQUESTS_MAX, Requests, StoredRequest, Version, WriteKind,
+    eras_to_keep, is_document_missing,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::{Change, Write};
@@ -24,15 +24,15 @@ impl Write {
         let Sources { siblings, read, .. } = sources;
         let (seen, settled_at) = (self.seen(), self.settled_at(ctx, cluster_view.membership));
         let is_last = siblings.iter().all(|(dot, _)| seen.contains(*dot));
+        // A key that is rarely written keeps a short head, because all primaries have its earlier writes.
+        let is_settled = |version: &Version| is_last && version.stamp.millis < settled_at.0;
         let descends_from =
             |dot| read.dots.contains(dot) || era_starts.iter().any(|it| it.dots.contains(dot));
         // Under the other settings, a delete still counts against the concurrent writes that have yet to arrive.
         let update_wins = self.target.entry.settings.delete_semantics == DeleteSemantics::UpdateWins;
         let mut lists = vec![Vec::from_iter(own)];
         for (dot, version) in siblings.iter().chain(self.inputs.iter().flat_map(|inputs| inputs.iter())) {
-            // A key that is rarely written keeps a short head, because all primaries have its earlier writes.
-            let is_replicated = version.stamp.millis < settled_at.0;
-            if !(is_last && is_replicated) {
+            if !is_settled(version) {
                 let mut list = Vec::with_capacity(REQUESTS_MAX);
                 let is_deleted = update_wins && version.is_delete() && descends_from(*dot);
                 for mut write in version.writes().filter(|write| descends_from(write.dot)) {
@@ -50,7 +50,20 @@ impl Write {
             unreceived: self.unreceived(ctx, cluster_view, sources),
             ..Requests::join(&lists, limit)
         };
-        requests.add_era_starts(era_starts);
+        let mut replaced = Vec::new();
+        if read.hashed_era().is_some() && !mutant!(ctx, EraForgetsWrites) {
+            let mut earlier = siblings.versions_behind(&seen, read);
+            for input in sources.inputs.iter().flat_map(|inputs| inputs.versions_behind(&seen, read)) {
+                if earlier.iter().all(|(dot, _)| *dot != input.0) {
+                    earlier.push(input);
+                }
+            }
+            replaced.extend(earlier.iter().map(|(dot, version)| Lineage::of_version(*dot, version)));
+            for (_, version) in earlier.iter().filter(|(_, version)| !is_settled(version)) {
+                replaced.extend(version.earlier_eras());
+            }
+        }
+        requests.add_eras(era_starts, &eras_to_keep(replaced, read, era_starts));
         if !requests.unreceived.intersection(&read.dots).is_empty()
             && let Some(context) = self.stored_context()
         {
