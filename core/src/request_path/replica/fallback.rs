@@ -40,8 +40,7 @@ impl Replica {
         if !is_fallback_for(&components.cluster_view(), &of, primary) {
             return Err(Refusal::NotFallback);
         }
-        components.gc_markers().keep_whole(&of.storage_key, &state);
-        let Some((state, record)) = components.gc_markers().filter(&of, state, sent.record) else {
+        let Some((state, record)) = components.gc_markers().filter_hint(&of, state, sent.record) else {
             if !components.gc_markers().is_collected(&of) {
                 // The state may still be needed, but this node has promised the GC round not to store it.
                 return Err(Refusal::Collecting);

@@ -35,9 +35,27 @@ impl GcMarkers {
         }
     }
 
+    /// Like [`GcMarkers::filter`], for a state that this node is to store as a hint. A hint can outlast all markers, so it
+    /// must not hold a version of the agreed state without the tombstone that hides it.
+    pub(crate) fn filter_hint(
+        &mut self,
+        target: &Target,
+        state: KeyState,
+        record: Record,
+    ) -> Option<(KeyState, Record)> {
+        let storage_key = &target.storage_key;
+        let is_split =
+            |markers: &Self| markers.in_force(storage_key).is_some_and(|it| it.is_split_by(&state));
+        if is_split(self) {
+            self.withdraw_proposed(storage_key);
+        }
+        self.keep_whole(storage_key, &state);
+        if is_split(self) { None } else { self.filter(target, state, record) }
+    }
+
     /// Withdraws a proposed marker that would change a state which is meant for other nodes. They may lack the proposed
     /// state, and would lose the covered versions without getting their successors.
-    pub(crate) fn keep_whole(&mut self, storage_key: &Bytes, state: &KeyState) {
+    fn keep_whole(&mut self, storage_key: &Bytes, state: &KeyState) {
         if self.is_proposed(storage_key)
             && self.get(storage_key).is_some_and(|it| matches!(it.filter(state), Filtered::Rest(_)))
         {

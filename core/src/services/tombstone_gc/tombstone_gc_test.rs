@@ -244,21 +244,54 @@ fn a_hint_stays_whole_while_a_primary_lacks_the_proposed_state() {
     let (last, version) = hinted.iter().next().cloned().expect("it has a version");
     hinted.write(&DotSet::new(), Dot { actor: ActorId(!last.actor.0), counter: 1 }, 0, version);
     let hinted = KeyState::Causal(hinted);
+    assert_eq!(send_hint(&mut cluster, fallback, behind, &hinted), Some(codec::record(&hinted)));
+}
+
+/// Sends a hint for `primary` to a fallback replica, and returns what that has stored.
+fn send_hint(cluster: &mut Cluster, fallback: usize, primary: usize, state: &KeyState) -> Option<Record> {
+    let target = target(&cluster.nodes[0]);
     let message = Message::Hint {
         plan: PlanVersion::FIRST,
         op: OpId(1),
-        target: cluster.id(behind),
+        target: cluster.id(primary),
         keyspace: target.entry.id,
         key: target.key.clone(),
-        record: codec::record(&hinted),
+        record: codec::record(state),
     };
-    cluster.queue.push_back((fallback, Event::Message { from: cluster.id(owner), message }));
+    cluster.queue.push_back((fallback, Event::Message { from: cluster.id(owner(cluster)), message }));
     cluster.run();
-    let (_, hint) = cluster.disks[fallback]
-        .iter()
-        .find(|(key, _)| storage_key::is_hint(key))
-        .expect("the hint is stored");
-    assert_eq!(handoff::hint(hint).unwrap().state, Some(codec::record(&hinted)));
+    let (_, hint) = cluster.disks[fallback].iter().find(|(key, _)| storage_key::is_hint(key))?;
+    handoff::hint(hint).unwrap().state
+}
+
+#[test]
+fn late_hint_cannot_outlive_its_tombstone() {
+    let is_hold: fn(usize, &Message) -> bool =
+        |_, message| matches!(message, Message::TombstoneGc(_, TombstoneGcMessage::Hold { .. }));
+    let is_close: fn(usize, &Message) -> bool =
+        |_, message| matches!(message, Message::TombstoneGc(_, TombstoneGcMessage::Close { .. }));
+    for (delays, has_held) in [(is_hold, false), (is_close, true)] {
+        let mut cluster = cluster(4, Settings::new(Policy::Siblings));
+        put(&mut cluster, 0, "v");
+        let (before, owner) = (held(&cluster), owner(&cluster));
+        let fallback = before.iter().position(Option::is_none).expect("one node is no primary");
+        let other = (0..4).find(|node| ![owner, fallback].contains(node)).expect("there are three primaries");
+        let context = cluster.get(owner, Level::All).context;
+        delete(&mut cluster, owner, context.clone());
+        // This version stands for one that the other tombstone hides.
+        let first = held(&cluster)[owner].clone().expect("it is stored");
+        let delete = Operation::Delete { basis: Basis::Context(context), request_id: RequestId([77; 16]) };
+        cluster.request(other, Level::All, delete);
+        cluster.holds = delays;
+        while cluster.held.is_empty() {
+            cluster.advance(50);
+        }
+
+        let hint = send_hint(&mut cluster, fallback, other, &first);
+        // A member that has not held can still end the round.
+        assert_eq!(hint.is_some(), !has_held);
+        assert_eq!(views(&cluster)[fallback].gc_markers, u64::from(has_held));
+    }
 }
 
 #[test]

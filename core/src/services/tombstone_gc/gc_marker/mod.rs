@@ -331,6 +331,18 @@ impl GcMarker {
         }
     }
 
+    /// Returns whether `state` has a version that this unclosed round is about to remove, but has not seen all the others.
+    /// The version may be one that only a tombstone hides.
+    pub(super) fn is_split_by(&self, state: &KeyState) -> bool {
+        let KeyState::Causal(state) = state else { return false };
+        if self.closed || self.fate != GcAction::Remove {
+            return false;
+        }
+        let KeyState::Causal(agreed) = self.agreed() else { return false };
+        let has_version = agreed.iter().any(|(dot, _)| state.iter().any(|(live, _)| live == dot));
+        has_version && !agreed.iter().all(|(dot, _)| state.seen().contains(*dot))
+    }
+
     /// Returns whether `state` is exactly the agreed state, with nothing removed yet.
     pub(crate) fn is_of(&self, state: &KeyState) -> bool {
         state.digest() == self.digest

@@ -102,7 +102,7 @@ impl GcMarker {
         }
     }
 
-    fn agreed(&self) -> KeyState {
+    pub(super) fn agreed(&self) -> KeyState {
         codec::outline(&self.outline.head).expect("a marker is created only from an outline that decodes")
     }
 }
