@@ -4,6 +4,7 @@ use super::*;
 use crate::base::id::RequestId;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem};
+use crate::protocol::admin::AdminRequest;
 use crate::scenario::{Cluster, values};
 use bytes::Bytes;
 
@@ -136,6 +137,22 @@ fn no_ttl_starts_between_two_clocks_that_differ() {
             let outcome = cluster.request(0, Level::Quorum, put("timed", Some(60_000), 2));
             assert!(matches!(outcome, Outcome::Wrote(_)), "{policy:?}, n{wrong} was wrong: {outcome:?}");
         }
+    }
+}
+
+#[test]
+fn no_restore_window_counts_from_a_slow_clock() {
+    for wrong in [0, 1] {
+        let mut cluster = Cluster::new(2);
+        cluster.keyspace("k", Policy::Siblings);
+        cluster.ahead_ms[wrong] = -HOUR_MS;
+        cluster.run_for(2_000);
+        let drop = AdminRequest::DropKeyspace { name: "k".into(), keep_ms: 60_000, force: false };
+        cluster.admin_request(0, drop);
+        cluster.ahead_ms[wrong] = 0;
+        cluster.run_for(10_000);
+        cluster.admin_request(0, AdminRequest::RestoreKeyspace { name: "k".into() });
+        assert!(cluster.nodes[0].catalog().keyspaces.contains_key("k"), "n{wrong} was wrong");
     }
 }
 

@@ -260,6 +260,18 @@ impl Membership {
         Millis(right.clamp(0, u64::MAX.into()) as u64)
     }
 
+    /// Like [`Membership::wall_time`], but uses the fastest known clock while it is unknown which one is wrong. It suits
+    /// a period that had better end late than early.
+    pub(crate) fn latest_wall_time(&self, now: Millis) -> Millis {
+        if !self.knows_too_few_clocks() {
+            return self.wall_time(now);
+        }
+        let known = self.present().filter_map(|peer| peer.clock);
+        let fastest_ms = known.map(|clock| clock.at(self.running_ms).least_ms).max();
+        let behind_ms = fastest_ms.map_or(0, |least_ms| least_ms - self.own_lead_ms(now));
+        self.wall(now).after(behind_ms.clamp(0, u64::MAX.into()) as u64)
+    }
+
     /// Returns the offset of this node's clock from the median of all, or `None` if too few are known.
     pub(crate) fn own_offset(&self, now: Millis) -> Option<ClockOffset> {
         let own_ms = self.own_lead_ms(now);

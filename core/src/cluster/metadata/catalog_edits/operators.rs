@@ -78,7 +78,7 @@ impl MetadataService {
             AdminRequest::DropKeyspace { name, keep_ms, force } => {
                 let until = match keep_ms {
                     0 => Millis(0),
-                    _ => membership.wall_time(ctx.now).after(keep_ms.min(KEEP_MS_MAX)),
+                    _ => membership.latest_wall_time(ctx.now).after(keep_ms.min(KEEP_MS_MAX)),
                 };
                 return self.propose(
                     ctx,
