@@ -60,11 +60,12 @@ impl Siblings {
         [first].into_iter().chain(second).cloned().collect()
     }
 
-    /// Returns the versions from which a client's lineage `read` descends, if that is of a hashed era. Its context alone
+    /// Returns the versions that a client with the lineage `read` has read, or that its value contains. Its context alone
     /// does not show them, because that may also cover dead writes which the client has never `seen`.
     pub(crate) fn versions_behind(&self, seen: &DotSet, read: &Lineage) -> Vec<&(Dot, Version)> {
         let mut covered = Vec::from_iter(self.iter().filter(|(dot, _)| seen.contains(*dot)));
         let resolves_all = read.dots.is_empty()
+            && !read.follows_merge()
             && Lineage::of_siblings(&self.with_versions(covered.iter().copied().cloned().collect())) == *read;
         if !resolves_all {
             covered.retain(|(dot, version)| {

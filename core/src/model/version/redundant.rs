@@ -75,8 +75,8 @@ impl Siblings {
             || versions.iter().any(|version| version.unreceived.contains(mark))
     }
 
-    /// Returns the lineages of the earlier eras from which these versions descend. A version whose coordinator lacked its
-    /// parent has not inherited them, but that parent is then still here.
+    /// Returns the lineages of the earlier eras from which these versions descend. If a version's coordinator lacked its
+    /// parent, only that parent has them.
     fn earlier_eras_of(&self, versions: &[&Candidate]) -> Vec<Lineage> {
         let mut lineages = Vec::new();
         for (dot, version) in self.iter().chain(self.hidden()) {
@@ -200,7 +200,10 @@ impl<'a> Candidate<'a> {
             rest.era = None;
         }
         // The others need not be comparable with each other, as when one of them follows a merge that is missing.
-        let earlier_eras = state.earlier_eras_of(&others);
+        // A retry may have made another change than its abandoned attempt, so it stays beside one of another era.
+        let is_retry = self.version.request.is_some_and(|mark| state.is_live_retry(mark));
+        let must_stay = is_retry && !self.is_deleted(state, &others);
+        let earlier_eras = if must_stay { Vec::new() } else { state.earlier_eras_of(&others) };
         let lineages = || others.iter().map(|other| &other.lineage).chain(&earlier_eras);
         let theirs = DotSet::union(lineages().map(|lineage| &lineage.dots));
         let is_theirs = |lineage: &Lineage| {

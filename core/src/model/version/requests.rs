@@ -213,8 +213,8 @@ impl Version {
         std::iter::from_fn(move || Lineage::read(&mut reader).ok())
     }
 
-    /// Returns the [`Version::era_starts`], and then the lineages of the replaced eras. The version descends from all
-    /// their writes.
+    /// Returns the [`Version::era_starts`], and then the lineages of the replaced eras. The version contains or has
+    /// replaced all their writes.
     pub(crate) fn earlier_eras(&self) -> Vec<Lineage> {
         let (mut reader, mut lineages) = (self.encoded_eras(), Vec::new());
         // The first run ends by reading `REPLACED_ERAS`.

@@ -345,7 +345,7 @@ fn resolution_is_not_joined_by_a_guess() {
 
 /// Lets a client on node `b` begin an era, by resolving siblings that wait for Ada's save on node `a`. It then joins
 /// the two sides, and a client resolves their versions to `id=2`.
-fn resolve_across_eras(scene: &mut Scene, a: usize, b: usize) {
+pub(super) fn resolve_across_eras(scene: &mut Scene, a: usize, b: usize) {
     let mut ada = scene.read(a);
     scene.update(a, "cy=1");
     scene.save(a, &mut ada, "ada=1");
@@ -399,6 +399,34 @@ fn attempt_stays_hidden_beside_a_lagging_write() {
         let basis = Basis::Context(scene.read(a).context);
         let delete = Operation::Delete { basis, request_id: scene.request_id() };
         scene.send(c, &delete);
+    });
+}
+
+#[test]
+fn attempt_stays_hidden_beside_an_editor() {
+    for order @ [a, b, c] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write(), None);
+        abandon_attempt(scene, order, None);
+        resolve_across_eras(scene, a, b);
+        scene.deliver(a, c);
+        let mut ben = scene.read(a);
+        scene.update(a, "cy=2");
+        scene.save(a, &mut ben, "ben=2");
+        let delete = Operation::Delete { basis: Basis::Context(ben.context), request_id: scene.request_id() };
+        scene.send(c, &delete);
+        assert_eq!(scene.read(c).document, GONE, "{order:?}");
+    }
+}
+
+#[test]
+#[ignore = "long: restarts a node many times"]
+fn both_sides_begin_an_era() {
+    race_with_era(GONE, |scene| {
+        let put = first_edit(scene, "ben=1");
+        scene.retry(1, &put);
+        scene.deliver(1, 2);
+        resolve_across_eras(scene, 2, 1);
+        scene.delete(2);
     });
 }
 

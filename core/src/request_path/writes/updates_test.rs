@@ -1,6 +1,7 @@
 //! Updates whose function runs again after an uncertain attempt. Each increments the field `n`.
 
-use super::document_scene_test::{Editor, GONE, Scene, check, merge_at_read, merge_at_write, plugin};
+use super::document_scene_test::{Editor, GONE, ORDERS, Scene, check, merge_at_read, merge_at_write, plugin};
+use super::eras_test::resolve_across_eras;
 use crate::base::id::RequestId;
 use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, PluginAnswer, PluginCall};
@@ -223,4 +224,21 @@ fn a_rerun_needs_merging_at_write() {
         abandon_attempt(scene, a);
         assert!(matches!(rerun(scene, a, a), Err(Problem::InvalidArgument { field: "update_run", .. })));
     });
+}
+
+#[test]
+fn attempt_of_another_era_hides_no_rerun() {
+    for [a, b, c] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write(), None);
+        scene.split_at("id=1");
+        resolve_across_eras(scene, a, b);
+        scene.update(a, "n=4");
+        for (node, run) in [(a, First), (c, Rerun)] {
+            let read = scene.read(node);
+            let request = increment(scene, &read, ADA, run);
+            send(scene, node, request).unwrap();
+        }
+        let shown = scene.heal();
+        assert!(shown.contains("id=1 n=1"), "{shown}");
+    }
 }

@@ -51,7 +51,7 @@ impl Write {
             ..Requests::join(&lists, limit)
         };
         let mut replaced = Vec::new();
-        if read.hashed_era().is_some() && !mutant!(ctx, EraForgetsWrites) {
+        if read.era.is_some() && !mutant!(ctx, EraForgetsWrites) {
             let mut earlier = siblings.versions_behind(&seen, read);
             for input in sources.inputs.iter().flat_map(|inputs| inputs.versions_behind(&seen, read)) {
                 if earlier.iter().all(|(dot, _)| *dot != input.0) {
@@ -59,6 +59,8 @@ impl Write {
                 }
             }
             replaced.extend(earlier.iter().map(|(dot, version)| Lineage::of_version(*dot, version)));
+            // An editor's lineage lists the writes of its base, but not their era.
+            replaced.retain(|lineage| !read.follows_merge() || lineage.hashed_era().is_some());
             for (_, version) in earlier.iter().filter(|(_, version)| !is_settled(version)) {
                 replaced.extend(version.earlier_eras());
             }
