@@ -19,8 +19,9 @@ use merganser_core::model::version::{Ballot, KeyState, SKEW_MS_MAX};
 pub(in crate::sim) const TICKET_BIT: u64 = 1 << 58;
 /// The maximum number of times that a write is sent.
 const ATTEMPTS_MAX: usize = 5;
-/// How many writes a key remembers, however old they are (docs/concepts/atomic.md).
-const WRITES_REMEMBERED: usize = 8;
+/// How many writes a key remembers, and by default for how long (docs/concepts/atomic.md).
+const WRITES_REMEMBERED: usize = 32;
+const RETRY_WINDOW_MS: u64 = 60_000;
 /// The share of retries that wait so long that the key may have forgotten the first attempt.
 const LATE_RETRY_PERMILLE: u64 = 300;
 const LATE_RETRY_US_MAX: u64 = 700_000;
@@ -133,8 +134,9 @@ impl World {
         let writes = &self.atomic.history.writes;
         let Some(index) = self.atomic.sent[number].write else { return false };
         let [first, _, ..] = &writes[index].attempts[..] else { return false };
-        let window_ms = self.options.retry_window_ms;
-        let is_old = window_ms > 0 && (self.now_us - first.begun_us) / 1_000 + SKEW_MS_MAX >= window_ms;
+        let window_ms =
+            if self.options.retry_window_ms > 0 { self.options.retry_window_ms } else { RETRY_WINDOW_MS };
+        let is_old = (self.now_us - first.begun_us) / 1_000 + SKEW_MS_MAX >= window_ms;
         let later = writes[index + 1..].iter().filter(|write| write.key == writes[index].key);
         is_old || later.count() >= WRITES_REMEMBERED
     }
