@@ -32,12 +32,13 @@ async fn a_cluster_is_made_with_three_commands_and_accepts_only_its_own_certific
         (&ours.dir.path().join("nowhere"), "nowhere/ca.crt"),
     ];
     for (tls, expected) in rows {
-        let refused = ours.ask(tls, &["get", "carts", "ada"]).await;
+        let refused = ours.ask_briefly(tls, &["get", "carts", "ada"]).await;
         let said = String::from_utf8_lossy(&refused.stderr);
         assert!(!refused.status.success() && said.contains(expected), "{}: {said}", tls.display());
     }
     // A change behind a refused handshake is not uncertain.
-    let refused = ours.ask(&nobody, &["--json", "keyspace", "create", "other", "--policy", "lww"]).await;
+    let refused =
+        ours.ask_briefly(&nobody, &["--json", "keyspace", "create", "other", "--policy", "lww"]).await;
     let printed: serde_json::Value = serde_json::from_slice(&refused.stdout).unwrap();
     assert_eq!(printed["error"]["code"], "unavailable", "{printed}");
     // A client can end before the node has counted its handshake.

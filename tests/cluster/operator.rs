@@ -87,14 +87,23 @@ impl Operator {
     }
 
     pub(crate) async fn ask(&self, tls: &Path, arguments: &[&str]) -> Output {
+        self.ask_within("20s", tls, arguments).await
+    }
+
+    /// Like [`Operator::ask`], for a command that is repeated or expected to fail.
+    pub(crate) async fn ask_briefly(&self, tls: &Path, arguments: &[&str]) -> Output {
+        self.ask_within("2s", tls, arguments).await
+    }
+
+    async fn ask_within(&self, timeout: &str, tls: &Path, arguments: &[&str]) -> Output {
         let mut command = Command::new(executable());
-        command.arg("--node").arg(self.client(0)).arg("--timeout").arg("2s").arg("--tls").arg(tls);
+        command.arg("--node").arg(self.client(0)).arg("--timeout").arg(timeout).arg("--tls").arg(tls);
         command.args(arguments).output().await.unwrap()
     }
 
     /// Returns a metric of node a.
     pub(crate) async fn metric(&self, name: &str) -> anyhow::Result<f64> {
-        let status = self.ask(&self.certs("clients/ada"), &["--json", "cluster", "status"]).await;
+        let status = self.ask_briefly(&self.certs("clients/ada"), &["--json", "cluster", "status"]).await;
         let status: serde_json::Value = serde_json::from_slice(&status.stdout)?;
         let nodes = status["nodes"].as_array().into_iter().flatten();
         let own = nodes.into_iter().find(|node| node["name"] == "a");

@@ -63,18 +63,17 @@ async fn a_killed_node_raises_its_alert_and_no_other() {
         let count = reply["data"]["result"][0]["value"][1].as_str().map(str::to_owned);
         ensure!(count.as_deref() == Some("3"), "{reply}");
         // Until the first scrape has been evaluated, the alert for a cluster without nodes is pending.
-        ensure!(alerts(&address).await?.iter().all(|(name, _)| name != "MerganserClusterDown"));
+        let alerts = alerts(&address).await?;
+        ensure!(alerts.is_empty(), "{alerts:?}");
         Ok(())
     })
     .await;
-    assert_eq!(alerts(&address).await.unwrap(), BTreeSet::new());
 
     let name = cluster.nodes()[2].name.clone();
     cluster.console(&format!("kill {name}")).await.unwrap();
     eventually("the alert fires", async || {
         let alerts = alerts(&address).await?;
-        ensure!(!alerts.is_empty(), "none yet");
-        assert_eq!(alerts, BTreeSet::from([("MerganserNodeDown".to_owned(), name.clone())]));
+        ensure!(alerts == BTreeSet::from([("MerganserNodeDown".to_owned(), name.clone())]), "{alerts:?}");
         Ok(())
     })
     .await;

@@ -8,7 +8,10 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use futures::future::join_all;
-use merganser_client::{Quorum, proto::node_status::Health};
+use merganser_client::{
+    Quorum,
+    proto::node_status::{Health, Link},
+};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use serde_json::{Value, json};
 use std::{path::PathBuf, time::Instant};
@@ -40,7 +43,8 @@ pub(crate) async fn await_health(cluster: &LocalCluster) -> Result<()> {
         // The write alone does not show this, because fallback replicas count for it.
         eventually(async || {
             for node in client.admin().status().await?.nodes {
-                ensure!(matches!(node.health(), Health::Self_ | Health::Up), "{node:?}");
+                let is_up = node.health() == Health::Up && node.link() == Link::Up;
+                ensure!(is_up || node.health() == Health::Self_, "{node:?}");
             }
             Ok(())
         })

@@ -73,7 +73,9 @@ impl Route<'_> {
             same!(self.driver.ok(increments).await?["errors"], json!({}));
             let document = self.key(Policy::MergeAtRead.keyspace())?.with(json!({"write": "all"}));
             self.driver.ok(document.put("{}", "blind")).await?;
-            self.driver.ok(self.key_with("sets", 0)?.apply(r#"{"add":"jam"}"#)).await?;
+            self.driver
+                .ok(self.key_with("sets", 0)?.with(json!({"write": "all"})).apply(r#"{"add":"jam"}"#))
+                .await?;
         }
         Ok(())
     }
@@ -185,7 +187,7 @@ impl Route<'_> {
         if self.is_library() {
             for policy in [Policy::Resolver, Policy::MergeAtRead] {
                 let get = self.key(policy.keyspace())?.op("document_get", json!({"read": "all"}));
-                // Even at this level, a fallback replica answers for a slow primary, and may lack the edits.
+                // Even at this level, a fallback replica answers for a primary that is unreachable for a moment.
                 eventually(async || {
                     same!(self.driver.ok(get.clone()).await?["json"], json!({"n": 2}));
                     Ok(())
@@ -234,6 +236,15 @@ async fn run(cluster: &mut LocalCluster) -> Result<()> {
 
     try_join_all(routes.iter_mut().map(async |it| it.before(cluster).await.context(it.driver.client)))
         .await?;
+    // A slow primary may have left a hint on the small side, which would then have a key that it should lack.
+    for node in &nodes[..2] {
+        eventually(async || {
+            let hints = observer.admin().hints_of(node).await?;
+            ensure!(hints.targets.iter().all(|target| target.count == 0), "{hints:?}");
+            Ok(())
+        })
+        .await?;
+    }
     cluster.console(CUT).await?;
     try_join_all(routes.iter_mut().map(async |it| it.during().await.context(it.driver.client))).await?;
     let libraries = routes.iter().filter(|it| it.is_library());

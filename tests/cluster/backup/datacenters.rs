@@ -29,6 +29,19 @@ async fn a_local_backup_works_during_a_partition_and_a_later_one_adds_the_other_
     site.cluster.console("cut eu | us").await.unwrap();
     put(&eu, Level::LocalQuorum, "from-eu").await;
     put(&us, Level::LocalQuorum, "from-us").await;
+    // A slow node causes a hint too. Only those for the other side must remain.
+    let nodes = site.cluster.nodes();
+    for address in &site.cluster.addresses()[..2] {
+        eventually("the local hints are replayed", async || {
+            let hints = site.client.admin().hints_of(address).await?;
+            anyhow::ensure!(
+                hints.targets.iter().all(|it| it.count == 0 || it.target == nodes[2].name),
+                "{hints:?}"
+            );
+            Ok(())
+        })
+        .await;
+    }
 
     site.fails("backup create saved --local --datacenter eu --keyspace taxes", "usage", "no copies in eu")
         .await;

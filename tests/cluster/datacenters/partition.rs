@@ -142,7 +142,13 @@ async fn edits_and_counts_from_both_sides_of_a_partition_reach_all_six_nodes() {
             side.keyspace("documents").put_blind(key, "{}").await.unwrap();
         }
         let each = everywhere.with_write_level(Level::EachQuorum).with_timeout(Duration::from_secs(2));
-        match each.put_blind("refused", "{}").await {
+        let refused = eventually("the put is sent within its timeout", async || {
+            match each.put_blind("refused", "{}").await {
+                Err(error @ Error::Unavailable { .. }) => Err(error.into()),
+                other => Ok(other),
+            }
+        });
+        match refused.await {
             Err(Error::NotEnoughReplicas { .. } | Error::Uncertain(_)) => {}
             other => panic!("EACH_QUORUM needs both datacenters: {other:?}"),
         }
