@@ -137,8 +137,10 @@ impl World {
         let window_ms =
             if self.options.retry_window_ms > 0 { self.options.retry_window_ms } else { RETRY_WINDOW_MS };
         let is_old = (self.now_us - first.begun_us) / 1_000 + SKEW_MS_MAX >= window_ms;
-        let later = writes[index + 1..].iter().filter(|write| write.key == writes[index].key);
-        is_old || later.count() >= WRITES_REMEMBERED
+        let of_key = writes.iter().filter(|write| write.key == writes[index].key);
+        let since = of_key.filter(|write| write.attempts.iter().any(|it| it.ended_us >= first.begun_us));
+        // The request itself is among them.
+        is_old || since.count() > WRITES_REMEMBERED
     }
 
     /// Records the answer to a write, and schedules the client's next request.
