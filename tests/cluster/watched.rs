@@ -72,8 +72,12 @@ async fn a_killed_node_raises_its_alert_and_no_other() {
     let name = cluster.nodes()[2].name.clone();
     cluster.console(&format!("kill {name}")).await.unwrap();
     eventually("the alert fires", async || {
+        let expected = BTreeSet::from([("MerganserNodeDown".to_owned(), name.clone())]);
+        // One slow scrape can make another alert pending, but must not make it fire.
+        let firing = alerts_in(&address, &["firing"]).await?;
+        assert!(firing.is_subset(&expected), "{firing:?}");
         let alerts = alerts(&address).await?;
-        ensure!(alerts == BTreeSet::from([("MerganserNodeDown".to_owned(), name.clone())]), "{alerts:?}");
+        ensure!(alerts == expected, "{alerts:?}");
         Ok(())
     })
     .await;
@@ -111,12 +115,17 @@ async fn prometheus(directory: &Path, targets: &[&str]) -> (String, Child) {
 
 /// Returns the pending and firing alerts, each with the member that it is about.
 async fn alerts(address: &str) -> anyhow::Result<BTreeSet<(String, String)>> {
+    alerts_in(address, &["pending", "firing"]).await
+}
+
+async fn alerts_in(address: &str, states: &[&str]) -> anyhow::Result<BTreeSet<(String, String)>> {
     let reply = ask(address, "/api/v1/alerts").await?;
     let alerts = reply["data"]["alerts"].as_array().context("the reply has no list of alerts")?;
     let label = |alert: &Value, name: &str| alert["labels"][name].as_str().unwrap_or_default().to_owned();
     // Ignore how full the test machine's disk is.
     let of_cluster = alerts.iter().filter(|alert| alert["labels"]["alertname"] != "MerganserDiskFilling");
-    Ok(of_cluster.map(|alert| (label(alert, "alertname"), label(alert, "member"))).collect())
+    let selected = of_cluster.filter(|alert| states.iter().any(|state| alert["state"] == *state));
+    Ok(selected.map(|alert| (label(alert, "alertname"), label(alert, "member"))).collect())
 }
 
 async fn ask(address: &str, path: &str) -> anyhow::Result<Value> {

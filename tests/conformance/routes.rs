@@ -11,7 +11,7 @@ use crate::{
 use anyhow::{Result, ensure};
 use futures::future::join_all;
 use merganser_client::{Client, Error};
-use merganser_examples::local::LocalCluster;
+use merganser_examples::{local::LocalCluster, wait_for_plugin};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -59,7 +59,8 @@ async fn behaviors_hold_on_all_routes() -> Result<()> {
         .await?;
     }
     await_health(&cluster).await?;
-    // Until a node has compiled the resolver, it stores values unvalidated and returns siblings.
+    // Until a node has compiled the resolver, it forwards puts to another coordinator, and returns siblings.
+    wait_for_plugin(&admin, Policy::Resolver.keyspace()).await?;
     for address in cluster.addresses() {
         let client = cluster.client()?.follow_topology(false).connect([address]).await?;
         let documents = client.keyspace(Policy::Resolver.keyspace());

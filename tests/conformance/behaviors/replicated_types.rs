@@ -10,7 +10,9 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// Adds 1 with further fields. Returns the new total, and when it expires.
 async fn add(cell: &mut Cell<'_>, fields: Value) -> Result<(String, u64)> {
-    let answer = cell.driver.ok(cell.key.with(json!({"query": ""})).with(fields).apply("+1")).await?;
+    // A slow coordinator is passed over, and the next one must have all earlier additions.
+    let key = cell.key.with(json!({"query": "", "write": "all"}));
+    let answer = cell.driver.ok(key.with(fields).apply("+1")).await?;
     Ok((text(&answer["result"]).into(), answer["expires_at_ms"].as_u64().context("no time of expiry")?))
 }
 
