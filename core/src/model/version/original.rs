@@ -25,7 +25,7 @@ impl Siblings {
         let all =
             Vec::from_iter(self.iter().chain(self.hidden()).map(|(dot, version)| Past::of(*dot, version)));
         let (mut edits, mut complete, mut writes) = (Vec::new(), Vec::new(), DotSet::new());
-        let mut creations = Vec::new();
+        let (mut creations, mut lacking) = (Vec::new(), Vec::new());
         // If the editor has changed nodes, only its earlier version keeps the original.
         let built_on = self.hidden().filter(|(hidden, version)| {
             version.content.value().is_some()
@@ -42,6 +42,7 @@ impl Siblings {
                 complete.push((*dot, past));
             } else {
                 edits.push(past);
+                lacking.push((*dot, missing));
             }
         }
         // An ancestor that is hidden takes no part in the join.
@@ -58,7 +59,20 @@ impl Siblings {
                     && edits.iter().any(|edit| needs_merge_to_join(creation, edit))
             })
         });
-        let successor = successor.map(|(dot, _)| *dot);
+        let mut successor = successor.map(|(dot, _)| *dot);
+        if complete.is_empty() {
+            // An edit that has survived a delete is the key's document, for a later edit of another original.
+            let all_edits = || lacking.iter().zip(&edits);
+            let survivor = all_edits().find(|((dot, own), survivor)| {
+                self.visible().any(|(visible, _)| visible == dot)
+                    && all_edits().any(|((_, missing), edit)| {
+                        own.intersection(missing).is_empty() && may_succeed(survivor, edit)
+                    })
+            });
+            if let Some(((dot, own), _)) = survivor {
+                (successor, writes) = (Some(*dot), writes.minus(own));
+            }
+        }
         (!writes.is_empty()).then_some(MissingOriginal { writes, successor })
     }
 
