@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp? │ lineage? │ value hash?
-//!                       │ required dot? │ MAC 16 B
+//!                       │ required dot? │ replaced eras … │ MAC 16 B
 //!   version 2 │ key id  │ the same
 //! ```
 //!
@@ -98,7 +98,9 @@ impl Context {
                 // The client may later replace a version with a write whose lineage is another, as after a merge or
                 // in a new era. That write must also replace the versions that this one would have hidden.
                 seen.join(&siblings.awaited());
-                Some(Box::new(Parent { lineage: Lineage::of_siblings(siblings), shown }))
+                let lineage = Lineage::of_siblings(siblings);
+                let replaced = siblings.replaced_eras_for(&lineage);
+                Some(Box::new(Parent::with_eras(lineage, shown, replaced)))
             }
             _ => None,
         };
@@ -324,7 +326,7 @@ impl SigningKey {
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
         let marks =
-            context.marks.to_lineage(&context.seen).map(|lineage| Parent { lineage, shown: Shown::Unknown });
+            context.marks.to_lineage(&context.seen).map(|lineage| Parent::new(lineage, Shown::Unknown));
         let (stamp, parent) = (context.stamp, context.parent.as_deref().or(marks.as_ref()));
         let (begin, SigningKey { id, secret }) = (tokens.len(), self);
         tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
@@ -358,7 +360,7 @@ impl SigningKey {
             tokens.varint(stamp.millis);
             tokens.varint(u64::from(stamp.logical));
         }
-        if let Some(Parent { lineage, shown }) = parent {
+        if let Some(Parent { lineage, shown, .. }) = parent {
             lineage.put(tokens);
             if let Shown::Value(hash) = shown {
                 tokens.extend_from_slice(hash);
@@ -366,6 +368,9 @@ impl SigningKey {
         }
         if let Some(dot) = context.requires {
             put_dot(tokens, dot);
+        }
+        for lineage in parent.iter().flat_map(|parent| &parent.replaced_eras) {
+            lineage.put(tokens);
         }
         let mac = mac(secret, keyspace, key, &tokens[begin..]);
         tokens.extend_from_slice(&mac);
@@ -414,9 +419,13 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         _ => Shown::Value(reader.array("value hash")?),
     };
     let requires = if flags & REQUIRES != 0 { Some(read_dot(&mut reader)?) } else { None };
+    let mut replaced_eras = Vec::new();
+    while lineage.is_some() && reader.remaining() > 0 {
+        replaced_eras.push(Lineage::read(&mut reader)?);
+    }
     reader.end("context")?;
     let marks = SeenMarks::take(&mut lineage, &seen)?;
-    let parent = lineage.map(|lineage| Box::new(Parent { lineage, shown }));
+    let parent = lineage.map(|lineage| Box::new(Parent { lineage, shown, replaced_eras }));
     let merges_at_write = flags & MERGES_AT_WRITE != 0;
     Ok(Context {
         seen,

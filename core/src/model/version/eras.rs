@@ -7,15 +7,14 @@
 //! They also keep the start of the era before. A node that was cut off when one era began can otherwise return just as
 //! the next begins, if the coordinators have crashed often meanwhile.
 //!
-//! Other eras cannot be undone, such as one that a client begins by resolving siblings. Their versions keep the lineages
-//! of the *replaced* eras only to show that a returning version adds nothing (see `redundant`).
+//! Other eras cannot be undone, such as one that a client begins by resolving siblings. The lineages of the *replaced* eras
+//! then pass from each token to its write, and from each version to its tokens. They only show that a returning version
+//! adds nothing (see `redundant`).
 
-use super::{DotSet, Lineage, Past, Siblings, Version};
+use super::lineage::LINEAGE_SPANS_MAX;
+use super::{Lineage, Past, Siblings, Version};
 use crate::base::id::Dot;
 use std::borrow::Cow;
-
-/// How many spans of replaced eras a version keeps. Each era counts as one more.
-const REPLACED_SPANS_MAX: usize = 512;
 
 impl Siblings {
     /// Returns the state without the eras that keep its versions from being compared, with each other or with the
@@ -60,19 +59,29 @@ impl Siblings {
         [first].into_iter().chain(second).cloned().collect()
     }
 
-    /// Returns the versions that a client with the lineage `read` has read, or that its value contains. Its context alone
-    /// does not show them, because that may also cover dead writes which the client has never `seen`.
-    pub(crate) fn versions_behind(&self, seen: &DotSet, read: &Lineage) -> Vec<&(Dot, Version)> {
-        let mut covered = Vec::from_iter(self.iter().filter(|(dot, _)| seen.contains(*dot)));
-        let resolves_all = read.dots.is_empty()
-            && !read.follows_merge()
-            && Lineage::of_siblings(&self.with_versions(covered.iter().copied().cloned().collect())) == *read;
-        if !resolves_all {
-            covered.retain(|(dot, version)| {
-                read.dots.contains(*dot) || read.begins_after(&Lineage::of_version(*dot, version))
-            });
+    /// Returns the replaced eras of a client that reads all these versions and gets this `lineage`: those that the
+    /// versions keep, and their own if the lineage leaves them out.
+    pub(super) fn replaced_eras_for(&self, lineage: &Lineage) -> Vec<Lineage> {
+        let state = self.in_common_era(None);
+        let versions = || state.iter().chain(state.hidden());
+        let mut replaced = Vec::new();
+        if versions().nth(1).is_some() && state.lists_requests() {
+            let lineages =
+                Vec::from_iter(versions().map(|(dot, version)| Lineage::of_version(*dot, version)));
+            // A lineage that is merely too long would make its token just as long.
+            if lineages.iter().any(|other| other.era != lineages[0].era) {
+                for (own, (_, version)) in lineages.into_iter().zip(versions()) {
+                    if !own.within(lineage) {
+                        replaced.push(own);
+                        replaced.extend(version.era_starts());
+                    }
+                }
+            }
         }
-        covered
+        for (_, version) in versions() {
+            replaced.extend(version.replaced_eras());
+        }
+        replaced
     }
 
     fn era_starts(&self) -> Vec<Lineage> {
@@ -83,23 +92,21 @@ impl Siblings {
     }
 }
 
-/// Returns one lineage for each `replaced` era, as far as they fit, in the same order. It leaves out what the new version
-/// lists anyway: the lineage that its client has `read`, and its `starts`.
-pub(crate) fn eras_to_keep(replaced: Vec<Lineage>, read: &Lineage, starts: &[Lineage]) -> Vec<Lineage> {
+/// Returns one lineage for each `replaced` era that a client's own `lineage` lacks. Together with that, they fit into a
+/// token. Each era counts as one more span, and the first ones are preferred.
+pub(super) fn eras_to_keep(replaced: Vec<Lineage>, lineage: &Lineage) -> Vec<Lineage> {
     let mut eras: Vec<Lineage> = Vec::new();
-    for lineage in replaced {
-        if lineage.within(read) || starts.iter().any(|start| lineage.within(start)) {
-            continue;
-        }
-        match eras.iter_mut().find(|kept| kept.era == lineage.era) {
-            Some(kept) => kept.dots.join(&lineage.dots),
-            None => eras.push(lineage),
+    for other in replaced.into_iter().filter(|other| !other.within(lineage)) {
+        match eras.iter_mut().find(|kept| kept.era == other.era) {
+            Some(kept) => kept.dots.join(&other.dots),
+            None => eras.push(other),
         }
     }
-    let mut spans = 0;
+    let mut room = LINEAGE_SPANS_MAX.saturating_sub(lineage.dots.spans().len());
     eras.retain(|era| {
-        spans += era.dots.spans().len() + 1;
-        spans <= REPLACED_SPANS_MAX
+        let left = room.checked_sub(era.dots.spans().len() + 1);
+        room = left.unwrap_or(room);
+        left.is_some()
     });
     eras
 }
@@ -127,35 +134,4 @@ fn without_era(dot: Dot, version: &Version, start: &Lineage) -> Version {
         ancestry.past = past.encode();
     }
     version
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::id::ActorId;
-    use crate::model::version::{Content, Stamp};
-
-    #[test]
-    fn a_context_alone_makes_no_ancestor() {
-        let [ada, ben] = [1, 2].map(|actor| Dot { actor: ActorId(actor), counter: 1 });
-        let mut state = Siblings::default();
-        for dot in [ada, ben] {
-            let version = Version {
-                content: Content::Tombstone,
-                stamp: Stamp::default(),
-                content_type: None,
-                request: None,
-                receipt: None,
-                expires_at: None,
-                ancestry: None,
-            };
-            state.write(&DotSet::new(), dot, 0, version);
-        }
-        let behind = |read: &Lineage| {
-            Vec::from_iter(state.versions_behind(state.seen(), read).iter().map(|(dot, _)| *dot))
-        };
-        assert_eq!(behind(&Lineage::of_siblings(&state)), [ada, ben]);
-        assert_eq!(behind(&Lineage { dots: DotSet::only(ada), ..Lineage::unknown(ada) }), [ada]);
-        assert_eq!(behind(&Lineage::unknown(Dot { counter: 2, ..ada })), []);
-    }
 }

@@ -6,6 +6,7 @@
 
 use super::codec::{put_dot, read_dot};
 use super::context::{put_dots, read_dots};
+use super::eras::eras_to_keep;
 use super::{DotSet, Siblings, Version};
 use crate::base::id::Dot;
 use crate::base::wire::{Malformed, Reader};
@@ -210,6 +211,20 @@ pub struct Parent {
     pub lineage: Lineage,
     /// The value that the client has.
     pub shown: Shown,
+    /// The lineages of other eras that the value contains or replaces (see `eras`).
+    pub replaced_eras: Vec<Lineage>,
+}
+
+impl Parent {
+    /// Returns a parent that knows of no replaced eras.
+    pub(crate) fn new(lineage: Lineage, shown: Shown) -> Parent {
+        Parent { lineage, shown, replaced_eras: Vec::new() }
+    }
+
+    /// Returns a parent with as many of the `replaced` eras as fit.
+    pub(crate) fn with_eras(lineage: Lineage, shown: Shown, replaced: Vec<Lineage>) -> Parent {
+        Parent { replaced_eras: eras_to_keep(replaced, &lineage), lineage, shown }
+    }
 }
 
 /// Identifies the value that a client has.

@@ -48,7 +48,6 @@ pub use context::{Context, TokenSigner};
 pub use done::{Done, DoneSet};
 pub(crate) use edits::{AppliedEdit, Edits};
 pub use edits::{EDITS_MAX, EditId};
-pub(crate) use eras::eras_to_keep;
 pub(crate) use fill::{filled, squeezed};
 pub use first_attempts::FIRST_ATTEMPTS;
 pub(crate) use first_attempts::rank_of_retry;

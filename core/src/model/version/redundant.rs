@@ -76,12 +76,12 @@ impl Siblings {
     }
 
     /// Returns the lineages of the earlier eras from which these versions descend. If a version's coordinator lacked its
-    /// parent, only that parent has them.
+    /// parent, only that parent has the starts of eras.
     fn earlier_eras_of(&self, versions: &[&Candidate]) -> Vec<Lineage> {
         let mut lineages = Vec::new();
         for (dot, version) in self.iter().chain(self.hidden()) {
             if versions.iter().any(|later| later.lineage.dots.contains(*dot)) {
-                lineages.extend(version.earlier_eras());
+                lineages.extend(version.era_starts().chain(version.replaced_eras()));
             }
         }
         lineages

@@ -209,29 +209,24 @@ impl Version {
 
     /// Returns the lineages that the document's latest eras stand for, if a coordinator has begun any.
     pub(super) fn era_starts(&self) -> impl Iterator<Item = Lineage> {
-        let mut reader = self.encoded_eras();
+        // Most documents never have an era, and their puts should not decode the list for one.
+        let may_have =
+            self.ancestry.as_ref().is_some_and(|it| it.lineage.era.is_some() || it.lineage.is_long());
+        let mut reader = Reader::new(if may_have { self.encoded_eras() } else { Bytes::new() });
         std::iter::from_fn(move || Lineage::read(&mut reader).ok())
     }
 
-    /// Returns the [`Version::era_starts`], and then the lineages of the replaced eras. The version contains or has
-    /// replaced all their writes.
-    pub(crate) fn earlier_eras(&self) -> Vec<Lineage> {
-        let (mut reader, mut lineages) = (self.encoded_eras(), Vec::new());
-        // The first run ends by reading `REPLACED_ERAS`.
-        for _ in 0..2 {
-            while let Ok(lineage) = Lineage::read(&mut reader) {
-                lineages.push(lineage);
-            }
-        }
-        lineages
+    /// Returns the lineages of the replaced eras (see `eras`). The version contains or has replaced all their writes.
+    pub(crate) fn replaced_eras(&self) -> Vec<Lineage> {
+        let mut reader = Reader::new(self.encoded_eras());
+        // This passes the starts, and ends by reading `REPLACED_ERAS`.
+        while Lineage::read(&mut reader).is_ok() {}
+        Vec::from_iter(std::iter::from_fn(|| Lineage::read(&mut reader).ok()))
     }
 
-    fn encoded_eras(&self) -> Reader {
-        // Most documents never have an era, and their puts should not decode the list for one.
-        let ancestry = self.ancestry.as_ref().filter(|it| it.lineage.era.is_some() || it.lineage.is_long());
-        let requests = ancestry.and_then(|ancestry| ancestry.requests.as_ref());
-        let encoded = requests.and_then(|it| Some(it.list.slice_ref(it.after_writes()?.0)));
-        Reader::new(encoded.unwrap_or_default())
+    fn encoded_eras(&self) -> Bytes {
+        let requests = self.ancestry.as_ref().and_then(|ancestry| ancestry.requests.as_ref());
+        requests.and_then(|it| Some(it.list.slice_ref(it.after_writes()?.0))).unwrap_or_default()
     }
 
     /// Returns the writes that the version builds on and that its coordinator had not received, if there are any.

@@ -402,6 +402,62 @@ fn attempt_stays_hidden_beside_a_lagging_write() {
     });
 }
 
+/// Merges a save of Ada's on node `a`. Then leaves an attempt on node `c`, and its retry on `b`. Only these two build on
+/// the write `dan=1`.
+fn abandon_attempt_beside_editor(scene: &mut Scene, [a, b, c]: [usize; 3]) -> Editor {
+    let mut ada = scene.split_at("id=1");
+    scene.update(a, "cy=1");
+    scene.save(a, &mut ada, "ada=1");
+    scene.update(b, "dan=1");
+    scene.deliver(b, c);
+    let patch = scene.patch("ben=1");
+    scene.send(c, &patch);
+    scene.retry(b, &patch);
+    ada
+}
+
+#[test]
+fn era_may_begin_at_a_lagging_node() {
+    // Ada's merged save is concurrent with the delete, and so stays.
+    check(merge_at_write(), "ada=1 cy=1 id=1", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+        let mut ada = abandon_attempt_beside_editor(scene, order);
+        scene.save(b, &mut ada, "ada=2");
+        let basis = Basis::Context(scene.read(b).context);
+        let delete = Operation::Delete { basis, request_id: scene.request_id() };
+        scene.send(a, &delete);
+    });
+}
+
+#[test]
+fn lagging_writes_pass_replaced_eras_on() {
+    check(merge_at_write(), GONE, &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+        let mut ada = abandon_attempt_beside_editor(scene, order);
+        scene.save(b, &mut ada, "ada=2");
+        let siblings = scene.read(b);
+        let resolution = scene.put("id=2", Basis::Context(siblings.context), None, None);
+        let mut eve = Editor { document: "id=2".into(), context: scene.send(b, &resolution) };
+        scene.save(a, &mut eve, "eve=1");
+        scene.delete(a);
+    });
+}
+
+#[test]
+fn delete_beside_an_editor_is_remembered() {
+    check(
+        merge_at_write(),
+        "ada=2 cy=1 eve=1 id=1",
+        &[Mutant::EraForgetsWrites],
+        |scene, order @ [a, b, _]| {
+            let mut ada = abandon_attempt_beside_editor(scene, order);
+            scene.delete(b);
+            scene.save(b, &mut ada, "ada=2");
+            scene.update(b, "eve=0");
+            scene.deliver(a, b);
+            scene.update(b, "eve=1");
+        },
+    );
+}
+
 #[test]
 fn attempt_stays_hidden_beside_an_editor() {
     for order @ [a, b, c] in ORDERS {

@@ -19,11 +19,11 @@ impl Write {
         if self.target.entry.settings.merge_at_write && matches!(self.change, Change::Put { .. }) {
             for (dot, version) in siblings.visible().filter(|(_, version)| !version.is_expired(wall)) {
                 if version.lists_requests() && Lineage::of_version(*dot, version).hashed_era().is_some() {
-                    return Parent { lineage: Lineage::after_merge(*dot, 0), shown: Shown::Nothing };
+                    return Parent::new(Lineage::after_merge(*dot, 0), Shown::Nothing);
                 }
             }
         }
-        Parent { lineage: Lineage::default(), shown: Shown::Unknown }
+        Parent::new(Lineage::default(), Shown::Unknown)
     }
 
     /// Returns whether this write replaces a document's long lineage by a hash. That also ends its earlier values, which

@@ -68,11 +68,12 @@ impl Write {
         let membership = cluster_view.membership;
         let count = self.target.if_ancestors(|| self.target.entry.settings.ancestors as usize)?;
         let (seen, wall) = (self.seen(), membership.wall_time(ctx.now));
-        let Parent { mut lineage, shown } = match self.stored_context().and_then(|it| it.parent.as_deref()) {
-            Some(parent) => parent.clone(),
-            None if seen.is_empty() => self.parent_of_creation(siblings, wall),
-            None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
-        };
+        let Parent { mut lineage, shown, .. } =
+            match self.stored_context().and_then(|it| it.parent.as_deref()) {
+                Some(parent) => parent.clone(),
+                None if seen.is_empty() => self.parent_of_creation(siblings, wall),
+                None => Parent::new(Lineage::unknown(issued.dot), Shown::Unknown),
+            };
         let siblings = &*siblings.in_common_era(Some(&lineage));
         let begins_era = self.begins_era(ctx, cluster_view, siblings, &lineage, issued);
         let era_starts = siblings.inherited_era_starts(&lineage, begins_era);

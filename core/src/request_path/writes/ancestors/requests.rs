@@ -1,11 +1,12 @@
 //! Lists the requests behind a new version, and the writes that its coordinator has not received (R19).
 
 use super::Sources;
+use crate::base::id::Dot;
 use crate::base::mutant::mutant;
 use crate::model::catalog::DeleteSemantics;
 use crate::model::version::{
     DotSet, Era, FIRST_ATTEMPTS, Lineage, REQUESTS_MAX, Requests, StoredRequest, Version, WriteKind,
-    eras_to_keep, is_document_missing,
+    is_document_missing,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::{Change, Write};
@@ -50,22 +51,15 @@ impl Write {
             unreceived: self.unreceived(ctx, cluster_view, sources),
             ..Requests::join(&lists, limit)
         };
-        let mut replaced = Vec::new();
-        if read.era.is_some() && !mutant!(ctx, EraForgetsWrites) {
-            let mut earlier = siblings.versions_behind(&seen, read);
-            for input in sources.inputs.iter().flat_map(|inputs| inputs.versions_behind(&seen, read)) {
-                if earlier.iter().all(|(dot, _)| *dot != input.0) {
-                    earlier.push(input);
-                }
-            }
-            replaced.extend(earlier.iter().map(|(dot, version)| Lineage::of_version(*dot, version)));
-            // An editor's lineage lists the writes of its base, but not their era.
-            replaced.retain(|lineage| !read.follows_merge() || lineage.hashed_era().is_some());
-            for (_, version) in earlier.iter().filter(|(_, version)| !is_settled(version)) {
-                replaced.extend(version.earlier_eras());
-            }
-        }
-        requests.add_eras(era_starts, &eras_to_keep(replaced, read, era_starts));
+        let is_settled_parent = |(dot, version): &(Dot, Version)| {
+            is_settled(version) && Lineage::of_version(*dot, version) == *read
+        };
+        let replaced_eras = match self.stored_context().and_then(|context| context.parent.as_deref()) {
+            Some(_) if mutant!(ctx, EraForgetsWrites) => &[][..],
+            Some(parent) if !siblings.iter().any(is_settled_parent) => &parent.replaced_eras,
+            _ => &[],
+        };
+        requests.add_eras(era_starts, replaced_eras);
         if !requests.unreceived.intersection(&read.dots).is_empty()
             && let Some(context) = self.stored_context()
         {

@@ -126,7 +126,7 @@ impl Write {
             if !has_read {
                 (context.parent, context.requests) = (deletes.parent, deletes.requests);
             } else if context.is_empty() {
-                context.parent = shown.map(|shown| Box::new(Parent { lineage: Lineage::default(), shown }));
+                context.parent = shown.map(|shown| Box::new(Parent::new(Lineage::default(), shown)));
             }
             context.seen.join(&deletes.seen);
             context.stamp = context.stamp.max(deletes.stamp);

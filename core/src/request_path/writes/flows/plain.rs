@@ -72,7 +72,8 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     let version = Version { ancestry, ..write.change.take_version(issued.stamp, mark) };
     let parent = version.ancestry.as_ref().map(|ancestry| {
         let shown = Shown::of(version.content.value().map(|value| &value[..]));
-        Box::new(Parent { lineage: ancestry.lineage.clone().for_client(version.defers_era()), shown })
+        let lineage = ancestry.lineage.clone().for_client(version.defers_era());
+        Box::new(Parent::with_eras(lineage, shown, version.replaced_eras()))
     });
     let replaced = mutants::superseded(ctx, &known).or_else(|| replaced_by(ctx, &version, siblings, &seen));
     siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
@@ -159,10 +160,10 @@ fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
             None if is_put => Shown::Unknown,
             value => Shown::of(value.as_deref()),
         };
-        Some(Box::new(Parent {
-            lineage: past.ancestors()[index].lineage.clone().for_client(version.defers_era()),
-            shown,
-        }))
+        let lineage = past.ancestors()[index].lineage.clone().for_client(version.defers_era());
+        // An ancestor's replaced eras are not known, but its client does not replace the version that has inherited them.
+        let replaced = if index == 0 { version.replaced_eras() } else { Vec::new() };
+        Some(Box::new(Parent::with_eras(lineage, shown, replaced)))
     })
 }
 
@@ -177,10 +178,9 @@ fn deleted_earlier(write: &Write, siblings: &Siblings, earlier: Issued) -> Optio
     };
     let listed = siblings.requests().find(|listed| listed.dot == earlier.dot);
     lineage.dots.join(&listed.map_or_else(|| DotSet::only(earlier.dot), |listed| listed.span()));
-    Some(Box::new(Parent {
-        lineage: lineage.for_client(write.target.entry.settings.merge_at_write),
-        shown: Shown::Nothing,
-    }))
+    let lineage = lineage.for_client(write.target.entry.settings.merge_at_write);
+    let replaced = context.parent.as_ref().map(|parent| parent.replaced_eras.clone()).unwrap_or_default();
+    Some(Box::new(Parent::with_eras(lineage, Shown::Nothing, replaced)))
 }
 
 /// Rejects a write that would exceed a key's sibling or size limit (R12). A write that covers no live sibling

@@ -222,7 +222,9 @@ impl Document {
                 lineage.dots = self.writes_before_merge(write, stored, issued.dot);
             }
             *seen = std::mem::take(&mut self.client_seen);
-            *parent = Some(Box::new(Parent { lineage, shown: sent }));
+            let base = write.context.as_ref().and_then(|context| context.parent.as_deref());
+            let replaced = base.map(|base| base.replaced_eras.clone()).unwrap_or_default();
+            *parent = Some(Box::new(Parent::with_eras(lineage, sent, replaced)));
             *requires = Some(issued.dot);
         } else if let Some(parent) = parent {
             parent.shown = sent;

@@ -5,7 +5,7 @@
 
 use super::{FlowContext, Read, Write};
 use crate::model::quorum::{Count, Scope};
-use crate::model::version::{Lineage, Past, Shown, Siblings};
+use crate::model::version::{Lineage, Parent, Past, Shown, Siblings};
 
 /// Widens a read so that it looks for the client's writes on all nodes that can be reached.
 pub(super) fn read_everywhere(cx: &FlowContext, read: Read) -> Read {
@@ -49,7 +49,7 @@ impl Write {
         if let (Some((dot, _)), Some(context), Some(attempt)) = (successor, &mut self.context, self.attempt)
             && let Some(parent) = context.parent.as_mut().filter(|parent| parent.shown != Shown::Unknown)
         {
-            parent.lineage = Lineage::after_merge(*dot, attempt.fingerprint);
+            **parent = Parent::new(Lineage::after_merge(*dot, attempt.fingerprint), parent.shown);
             // The result lacks the old document, so it must not replace a copy that turns up after all.
             context.seen = context.seen.intersection(siblings.seen());
         }
