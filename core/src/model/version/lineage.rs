@@ -225,6 +225,12 @@ impl Parent {
     pub(crate) fn with_eras(lineage: Lineage, shown: Shown, replaced: Vec<Lineage>) -> Parent {
         Parent { replaced_eras: eras_to_keep(replaced, &lineage), lineage, shown }
     }
+
+    /// Adds the replaced eras of another parent, whose versions the same write replaces.
+    pub(crate) fn add_eras_of(&mut self, other: &Parent) {
+        let replaced = [&self.replaced_eras[..], &other.replaced_eras].concat();
+        self.replaced_eras = eras_to_keep(replaced, &self.lineage);
+    }
 }
 
 /// Identifies the value that a client has.

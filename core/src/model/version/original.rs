@@ -11,6 +11,8 @@ use crate::base::id::Dot;
 /// A document that versions descend from, and of which the state has no edit.
 pub(crate) struct MissingOriginal {
     pub(crate) writes: DotSet,
+    /// Those of them whose content does not belong in the successor.
+    pub(crate) left_out: DotSet,
     /// A version of the document that may have replaced it.
     pub(crate) successor: Option<Dot>,
 }
@@ -60,20 +62,23 @@ impl Siblings {
             })
         });
         let mut successor = successor.map(|(dot, _)| *dot);
+        let mut left_out = writes.clone();
         if complete.is_empty() {
-            // An edit that has survived a delete is the key's document, for a later edit of another original.
-            let all_edits = || lacking.iter().zip(&edits);
-            let survivor = all_edits().find(|((dot, own), survivor)| {
-                self.visible().any(|(visible, _)| visible == dot)
-                    && all_edits().any(|((_, missing), edit)| {
-                        own.intersection(missing).is_empty() && may_succeed(survivor, edit)
-                    })
-            });
-            if let Some(((dot, own), _)) = survivor {
-                (successor, writes) = (Some(*dot), writes.minus(own));
+            // The oldest edit that has survived a delete is the key's document, for the edits of all other originals.
+            for ((dot, own), survivor) in lacking.iter().zip(&edits) {
+                let others =
+                    lacking.iter().zip(&edits).filter(|((_, it), _)| own.intersection(it).is_empty());
+                let others = Vec::from_iter(others.map(|(_, edit)| edit));
+                if !others.is_empty()
+                    && others.iter().all(|edit| is_older(survivor, edit) && may_succeed(survivor, edit))
+                    && self.visible().any(|(visible, _)| visible == dot)
+                {
+                    (successor, left_out) = (Some(*dot), writes.minus(own));
+                    break;
+                }
             }
         }
-        (!writes.is_empty()).then_some(MissingOriginal { writes, successor })
+        (!writes.is_empty()).then_some(MissingOriginal { writes, left_out, successor })
     }
 
     /// Returns whether the versions must not be joined until it is known what became of an original.
@@ -176,14 +181,18 @@ fn precedes_creation(missing: &DotSet, past: &Past) -> bool {
 /// shared delete.
 fn may_succeed(other: &Past, edit: &Past) -> bool {
     let lineage = &edit.ancestors()[0].lineage;
-    let is_older = edit.edits.iter().next().is_some_and(|first| {
-        other.edits.iter().next().is_none_or(|creation| creation.at < first.at)
-            || other.edits.may_have_evicted(first.at)
-    });
     let shares_delete = shares_delete_of_era(other, lineage);
     (other.ancestors()[0].lineage.era.is_none() || shares_delete)
         && !other.may_contain(&lineage.dots)
-        && (is_older || (lineage.follows_merge() && !shares_delete))
+        && (is_older(other, edit) || (lineage.follows_merge() && !shares_delete))
+}
+
+/// Returns whether the first known edit of `other` may precede that of `edit`.
+fn is_older(other: &Past, edit: &Past) -> bool {
+    edit.edits.iter().next().is_some_and(|first| {
+        other.edits.iter().next().is_none_or(|creation| creation.at < first.at)
+            || other.edits.may_have_evicted(first.at)
+    })
 }
 
 /// Returns whether a document that was created after a delete, which follows a missing merge, has no base with `edit`

@@ -68,6 +68,12 @@ impl Siblings {
             .any(|write| write.kind == WriteKind::Deleted && write.mark.request() == mark.request())
     }
 
+    /// Returns whether a delete, among `others` or replaced, has seen an attempt of the request with this mark.
+    fn is_deleted(&self, mark: RequestMark, others: &[&Candidate]) -> bool {
+        let deletes = Vec::from_iter(others.iter().copied().filter(|other| other.version.is_delete()));
+        self.has_attempt_in(&deletes, mark) || self.lists_as_deleted(mark)
+    }
+
     /// Returns whether one of these versions descends from an attempt of the request with this mark.
     fn has_attempt_in(&self, versions: &[&Candidate], mark: RequestMark) -> bool {
         let mut attempts = self.requests().filter(|write| write.mark.request() == mark.request());
@@ -200,10 +206,18 @@ impl<'a> Candidate<'a> {
             rest.era = None;
         }
         // The others need not be comparable with each other, as when one of them follows a merge that is missing.
+        let mut earlier_eras = state.earlier_eras_of(&others);
         // A retry may have made another change than its abandoned attempt, so it stays beside one of another era.
-        let is_retry = self.version.request.is_some_and(|mark| state.is_live_retry(mark));
-        let must_stay = is_retry && !self.is_deleted(state, &others);
-        let earlier_eras = if must_stay { Vec::new() } else { state.earlier_eras_of(&others) };
+        let has_own_retry = !earlier_eras.is_empty()
+            && self.version.requests().any(|write| {
+                let mut known = others.iter().map(|other| &other.lineage).chain(&earlier_eras);
+                state.is_live_retry(write.mark)
+                    && !known.any(|lineage| lineage.dots.contains(write.dot))
+                    && !state.is_deleted(write.mark, &others)
+            });
+        if has_own_retry {
+            earlier_eras.clear();
+        }
         let lineages = || others.iter().map(|other| &other.lineage).chain(&earlier_eras);
         let theirs = DotSet::union(lineages().map(|lineage| &lineage.dots));
         let is_theirs = |lineage: &Lineage| {
@@ -222,14 +236,8 @@ impl<'a> Candidate<'a> {
                 && other.lineage.starts_within(&self.lineage.dots)
                 && !other.lineage.starts_within(&theirs)
         });
-        is_theirs(&rest) && (!is_needed || self.is_deleted(state, &others))
-    }
-
-    /// Returns whether a delete has seen an attempt of the version's request.
-    fn is_deleted(&self, state: &Siblings, others: &[&Candidate]) -> bool {
-        let Some(mark) = self.version.request else { return false };
-        let deletes = Vec::from_iter(others.iter().copied().filter(|other| other.version.is_delete()));
-        state.has_attempt_in(&deletes, mark) || state.lists_as_deleted(mark)
+        let is_deleted = || self.version.request.is_some_and(|mark| state.is_deleted(mark, &others));
+        is_theirs(&rest) && (!is_needed || is_deleted())
     }
 }
 

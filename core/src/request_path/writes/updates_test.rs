@@ -228,7 +228,9 @@ fn a_rerun_needs_merging_at_write() {
 
 #[test]
 fn attempt_of_another_era_hides_no_rerun() {
-    for [a, b, c] in ORDERS {
+    for ([a, b, c], has_attempt_on_top) in
+        ORDERS.into_iter().flat_map(|order| [(order, false), (order, true)])
+    {
         let scene = &mut Scene::new(&merge_at_write(), None);
         scene.split_at("id=1");
         resolve_across_eras(scene, a, b);
@@ -237,6 +239,11 @@ fn attempt_of_another_era_hides_no_rerun() {
             let read = scene.read(node);
             let request = increment(scene, &read, ADA, run);
             send(scene, node, request).unwrap();
+        }
+        if has_attempt_on_top {
+            let patch = scene.patch("ben=1");
+            scene.send(c, &patch);
+            scene.retry(a, &patch);
         }
         let shown = scene.heal();
         assert!(shown.contains("id=1 n=1"), "{shown}");

@@ -118,7 +118,7 @@ impl Write {
             && let Some(original) = siblings.missing_original().filter(|it| it.successor.is_some())
         {
             // This write-back has left the original out. Replay would take a value of it for a concurrent creation.
-            candidates.retain(|(kept, _)| kept.lineage.dots.intersection(&original.writes).is_empty());
+            candidates.retain(|(kept, _)| kept.lineage.dots.intersection(&original.left_out).is_empty());
         }
         let is_stored = candidates.iter().any(|(it, _)| it.lineage == read && it.dot.is_some());
         let parent_value = || {

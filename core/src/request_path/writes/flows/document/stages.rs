@@ -288,7 +288,11 @@ impl Merger<'_> {
     fn descend_from_current(&mut self) {
         let mut context = Context::of_state(&self.work.state, self.work.wall, Some(self.work.shown()));
         // A key that was never written, or has been collected, has no history.
-        context.parent.get_or_insert_with(|| Box::new(Parent::new(Lineage::default(), Shown::Nothing)));
+        let parent =
+            context.parent.get_or_insert_with(|| Box::new(Parent::new(Lineage::default(), Shown::Nothing)));
+        if let Some(of_client) = self.write.parent() {
+            parent.add_eras_of(of_client);
+        }
         // The state lacks the dots of retired actors, which the client may still have seen.
         context.seen.join(&self.write.seen());
         self.write.merged_context = Some(context);
