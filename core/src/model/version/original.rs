@@ -65,12 +65,16 @@ impl Siblings {
         let mut left_out = writes.clone();
         if complete.is_empty() {
             // The oldest edit that has survived a delete is the key's document, for the edits of all other originals.
+            // Of two with the same time, the first by dot counts.
             for ((dot, own), survivor) in lacking.iter().zip(&edits) {
                 let others =
                     lacking.iter().zip(&edits).filter(|((_, it), _)| own.intersection(it).is_empty());
                 let others = Vec::from_iter(others.map(|(_, edit)| edit));
                 if !others.is_empty()
-                    && others.iter().all(|edit| is_older(survivor, edit) && may_succeed(survivor, edit))
+                    && others.iter().all(|edit| {
+                        is_unrelated(survivor, edit)
+                            && (is_older(survivor, edit) || !is_older(edit, survivor))
+                    })
                     && self.visible().any(|(visible, _)| visible == dot)
                 {
                     (successor, left_out) = (Some(*dot), writes.minus(own));
@@ -181,10 +185,15 @@ fn precedes_creation(missing: &DotSet, past: &Past) -> bool {
 /// shared delete.
 fn may_succeed(other: &Past, edit: &Past) -> bool {
     let lineage = &edit.ancestors()[0].lineage;
-    let shares_delete = shares_delete_of_era(other, lineage);
-    (other.ancestors()[0].lineage.era.is_none() || shares_delete)
+    is_unrelated(other, edit)
+        && (is_older(other, edit) || (lineage.follows_merge() && !shares_delete_of_era(other, lineage)))
+}
+
+/// Returns whether `other` is known to have no content of the original of `edit`.
+fn is_unrelated(other: &Past, edit: &Past) -> bool {
+    let lineage = &edit.ancestors()[0].lineage;
+    (other.ancestors()[0].lineage.era.is_none() || shares_delete_of_era(other, lineage))
         && !other.may_contain(&lineage.dots)
-        && (is_older(other, edit) || (lineage.follows_merge() && !shares_delete))
 }
 
 /// Returns whether the first known edit of `other` may precede that of `edit`.

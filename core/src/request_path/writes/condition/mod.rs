@@ -122,14 +122,14 @@ impl Write {
             // The write supersedes the deletes that were found, besides those that its client saw.
             let shown = pre_read.target.if_ancestors(|| Shown::Nothing);
             let deletes = Context::of_state(found, pre_read.viewed_at, shown);
-            if let (Some(parent), Some(of_deletes)) = (&mut context.parent, &deletes.parent) {
-                parent.add_eras_of(of_deletes);
-            }
             // If the client has read the key, the new value descends from what it read.
             if !has_read {
-                (context.parent, context.requests) = (deletes.parent, deletes.requests);
+                (context.parent, context.requests) = (deletes.parent.clone(), deletes.requests);
             } else if context.is_empty() {
                 context.parent = shown.map(|shown| Box::new(Parent::new(Lineage::default(), shown)));
+            }
+            if let (Some(parent), Some(of_deletes)) = (&mut context.parent, &deletes.parent) {
+                parent.add_eras_of(of_deletes);
             }
             context.seen.join(&deletes.seen);
             context.stamp = context.stamp.max(deletes.stamp);
