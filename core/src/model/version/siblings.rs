@@ -139,7 +139,7 @@ impl Siblings {
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);
         self.drop_first_attempts();
-        self.remove(&self.replaced_attempts());
+        self.remove(&self.replaced_attempts(&[&self.done]));
         debug_assert!(!self.seen.covers_first_attempt(&version), "{dot} needs the mark of a retry");
         let at = self.versions.partition_point(|(other, _)| *other < dot);
         self.versions.insert(at, (dot, version));
@@ -150,8 +150,11 @@ impl Siblings {
     /// which the local content is kept.
     #[must_use]
     pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
+        // The joined list keeps only the newest requests of both sides. After a network partition, one that it evicts
+        // may be the only sign that an attempt of the other side has been replaced.
+        let done_before = self.done.clone();
         let reused = self.fold(other);
-        self.remove(&self.replaced_attempts());
+        self.remove(&self.replaced_attempts(&[&self.done, &done_before, &other.done]));
         reused
     }
 

@@ -250,6 +250,27 @@ fn replacing_any_attempt_replaces_all() {
 }
 
 #[test]
+fn each_side_remembers_its_replaced_requests() {
+    for writer in 0..2 {
+        let (mut cluster, contexts) = store_twice(false);
+        let mut basis = contexts[writer].clone();
+        for _ in 0..8 {
+            basis = context_of(cluster.put(writer, Level::One, "v2", basis));
+        }
+        // The other side keeps its attempt, and replaces eight newer versions beside it.
+        let mut basis = Basis::Blind;
+        for _ in 0..9 {
+            cluster.advance(5);
+            basis = context_of(cluster.put(1 - writer, Level::One, "other", basis));
+        }
+        heal(&mut cluster);
+        let mut shown = values(&cluster.get(2, Level::All));
+        shown.sort();
+        assert_eq!(shown, ["other", "v2"], "{writer}");
+    }
+}
+
+#[test]
 fn old_attempts_go_together() {
     let (mut cluster, [first, _]) = store_twice(true);
     heal(&mut cluster);
