@@ -154,7 +154,7 @@ impl World {
         }
         let survived = self.surviving_states();
         if self.is_administered() && self.administration.rng.chance(400) {
-            (0..self.machines.len()).for_each(|node| self.fill_disk(node));
+            (0..self.machines.len()).for_each(|node| self.fill_disk_except_ballast(node));
         }
         Ok(survived)
     }

@@ -33,10 +33,24 @@ impl World {
 
     /// Leaves no free space on a machine's disk.
     pub(super) fn fill_disk(&mut self, node: usize) {
+        self.limit_disk(node, 0);
+    }
+
+    /// Like [`World::fill_disk`], but leaves the space of a ballast that storage has yet to restore. A node that loses
+    /// that space to another program can store nothing until it is freed (docs/how-to/troubleshoot.md).
+    pub(super) fn fill_disk_except_ballast(&mut self, node: usize) {
+        self.limit_disk(node, if self.lacks_ballast(node) { BALLAST_BYTES } else { 0 });
+    }
+
+    fn limit_disk(&mut self, node: usize, free_bytes: u64) {
         let machine = &mut self.machines[node];
         machine.disk_full = true;
-        let used = machine.fs.files().iter().map(|(_, len)| *len).sum();
-        machine.fs.set_capacity_bytes(Some(used));
+        let used: u64 = machine.fs.files().iter().map(|(_, len)| *len).sum();
+        machine.fs.set_capacity_bytes(Some(used + free_bytes));
+    }
+
+    fn lacks_ballast(&self, node: usize) -> bool {
+        self.machines[node].process.as_ref().is_some_and(|process| process.db.is_full())
     }
 
     pub(super) fn free_disk(&mut self, node: usize) {
@@ -46,8 +60,7 @@ impl World {
 
     /// Tells each node which of the disks that it hears of are full, as the server does.
     pub(super) fn report_full_disks(&mut self) {
-        let is_full = |node: &usize| self.machines[*node].process.as_ref().is_some_and(|it| it.db.is_full());
-        let full: Vec<usize> = (0..self.machines.len()).filter(is_full).collect();
+        let full: Vec<usize> = (0..self.machines.len()).filter(|node| self.lacks_ballast(*node)).collect();
         if 2 * full.len() > self.machines.len() {
             self.count("most disks full");
         }
