@@ -226,6 +226,11 @@ impl Parent {
         Parent { replaced_eras: eras_to_keep(replaced, &lineage), lineage, shown }
     }
 
+    /// Returns a parent that keeps the replaced eras of the client's `earlier` one.
+    pub(crate) fn following(earlier: Option<&Parent>, lineage: Lineage, shown: Shown) -> Parent {
+        Parent::with_eras(lineage, shown, earlier.map(|it| it.replaced_eras.clone()).unwrap_or_default())
+    }
+
     /// Adds the replaced eras of another parent, whose versions the same write replaces.
     pub(crate) fn add_eras_of(&mut self, other: &Parent) {
         let replaced = [&self.replaced_eras[..], &other.replaced_eras].concat();

@@ -17,6 +17,14 @@ pub(crate) struct MissingOriginal {
     pub(crate) successor: Option<Dot>,
 }
 
+/// A version whose original is missing.
+struct OrphanedEdit {
+    dot: Dot,
+    past: Past,
+    /// The writes of that original.
+    missing: DotSet,
+}
+
 impl Siblings {
     /// Returns the original that some of several versions lack, if there is one.
     pub(crate) fn missing_original(&self) -> Option<MissingOriginal> {
@@ -26,8 +34,8 @@ impl Siblings {
         let received = self.received_by_versions();
         let all =
             Vec::from_iter(self.iter().chain(self.hidden()).map(|(dot, version)| Past::of(*dot, version)));
-        let (mut edits, mut complete, mut writes) = (Vec::new(), Vec::new(), DotSet::new());
-        let (mut creations, mut lacking) = (Vec::new(), Vec::new());
+        let (mut edits, mut complete, mut creations) = (Vec::new(), Vec::new(), Vec::new());
+        let mut writes = DotSet::new();
         // If the editor has changed nodes, only its earlier version keeps the original.
         let built_on = self.hidden().filter(|(hidden, version)| {
             version.content.value().is_some()
@@ -43,46 +51,66 @@ impl Siblings {
                 creations.push((*dot, past.clone()));
                 complete.push((*dot, past));
             } else {
-                edits.push(past);
-                lacking.push((*dot, missing));
+                edits.push(OrphanedEdit { dot: *dot, past, missing });
             }
+        }
+        if writes.is_empty() {
+            return None;
         }
         // An ancestor that is hidden takes no part in the join.
-        complete.retain(|(dot, _)| self.visible().any(|(visible, _)| visible == dot));
-        let successor = complete.iter().find(|(_, other)| {
+        complete.retain(|(dot, _)| self.is_visible(*dot));
+        if complete.is_empty()
+            && let Some(survivor) = self.oldest_survivor(&edits)
+        {
+            let left_out = writes.minus(&survivor.missing);
+            return Some(MissingOriginal { writes, left_out, successor: Some(survivor.dot) });
+        }
+        let successor = self.successor_among(&complete, &creations, &edits);
+        Some(MissingOriginal { left_out: writes.clone(), writes, successor })
+    }
+
+    /// Returns a `complete` version that may have replaced an original. The `creations` are complete too, but follow a
+    /// delete that lacks its own original.
+    fn successor_among(
+        &self,
+        complete: &[(Dot, Past)],
+        creations: &[(Dot, Past)],
+        edits: &[OrphanedEdit],
+    ) -> Option<Dot> {
+        for (dot, other) in complete {
             // Creations after one delete can be joined with each other. A document without an era needs their merge.
             let needs_merge = other.ancestors()[0].lineage.era.is_none();
-            edits.iter().any(|edit| may_succeed(other, edit))
+            if edits.iter().any(|edit| may_succeed(other, &edit.past))
                 || (needs_merge && creations.iter().any(|(_, creation)| may_succeed(other, creation)))
-        });
-        let successor = successor.or_else(|| {
-            creations.iter().find(|(dot, creation)| {
-                self.visible().any(|(visible, _)| visible == dot)
-                    && edits.iter().any(|edit| needs_merge_to_join(creation, edit))
-            })
-        });
-        let mut successor = successor.map(|(dot, _)| *dot);
-        let mut left_out = writes.clone();
-        if complete.is_empty() {
-            // The oldest edit that has survived a delete is the key's document, for the edits of all other originals.
-            // Of two with the same time, the first by dot counts.
-            for ((dot, own), survivor) in lacking.iter().zip(&edits) {
-                let others =
-                    lacking.iter().zip(&edits).filter(|((_, it), _)| own.intersection(it).is_empty());
-                let others = Vec::from_iter(others.map(|(_, edit)| edit));
-                if !others.is_empty()
-                    && others.iter().all(|edit| {
-                        is_unrelated(survivor, edit)
-                            && (is_older(survivor, edit) || !is_older(edit, survivor))
-                    })
-                    && self.visible().any(|(visible, _)| visible == dot)
-                {
-                    (successor, left_out) = (Some(*dot), writes.minus(own));
-                    break;
-                }
+            {
+                return Some(*dot);
             }
         }
-        (!writes.is_empty()).then_some(MissingOriginal { writes, left_out, successor })
+        for (dot, creation) in creations {
+            if self.is_visible(*dot) && edits.iter().any(|edit| needs_merge_to_join(creation, &edit.past)) {
+                return Some(*dot);
+            }
+        }
+        None
+    }
+
+    /// Returns the oldest edit that has survived a delete. If no version is complete, it is the key's document for the
+    /// edits of all other originals. Of two with the same time, the first by dot counts.
+    fn oldest_survivor<'a>(&self, edits: &'a [OrphanedEdit]) -> Option<&'a OrphanedEdit> {
+        edits.iter().find(|survivor| {
+            let others = Vec::from_iter(
+                edits.iter().filter(|it| survivor.missing.intersection(&it.missing).is_empty()),
+            );
+            let precedes = |other: &&OrphanedEdit| {
+                let (survivor, other) = (&survivor.past, &other.past);
+                is_unrelated(survivor, other) && (is_older(survivor, other) || !is_older(other, survivor))
+            };
+            !others.is_empty() && others.iter().all(precedes) && self.is_visible(survivor.dot)
+        })
+    }
+
+    fn is_visible(&self, dot: Dot) -> bool {
+        self.visible().any(|(visible, _)| *visible == dot)
     }
 
     /// Returns whether the versions must not be joined until it is known what became of an original.

@@ -81,18 +81,6 @@ impl Siblings {
             || versions.iter().any(|version| version.unreceived.contains(mark))
     }
 
-    /// Returns the lineages of the earlier eras from which these versions descend. If a version's coordinator lacked its
-    /// parent, only that parent has the starts of eras.
-    fn earlier_eras_of(&self, versions: &[&Candidate]) -> Vec<Lineage> {
-        let mut lineages = Vec::new();
-        for (dot, version) in self.iter().chain(self.hidden()) {
-            if versions.iter().any(|later| later.lineage.dots.contains(*dot)) {
-                lineages.extend(version.era_starts().chain(version.replaced_eras()));
-            }
-        }
-        lineages
-    }
-
     /// Returns whether the request of some candidate is listed more than once. This saves comparing all pairs of lists.
     fn repeats_request_of(&self, candidates: &[Candidate]) -> bool {
         let own = BTreeSet::from_iter(
@@ -169,7 +157,7 @@ impl<'a> Candidate<'a> {
         others: &[Candidate],
         is_duplicate: impl Fn(&[&Candidate], RequestMark) -> bool,
     ) -> bool {
-        let is_write_back = self.version.receipt.is_some() && self.version.content.value().is_some();
+        let is_write_back = self.is_write_back();
         // Beside other values, a write-back still saves their join some steps.
         let others = Vec::from_iter(others.iter().filter(|it| !is_write_back || it.version.is_delete()));
         if others.is_empty() {
@@ -178,9 +166,46 @@ impl<'a> Candidate<'a> {
         if !is_write_back && !self.version.request.is_some_and(|mark| is_duplicate(&others, mark)) {
             return false;
         }
+        let mut rest = self.edits_to_keep(state, &others, |mark| is_duplicate(&others, mark));
+        let earlier_eras = self.earlier_eras_of(state, &others);
+        // The others need not be comparable with each other, as when one of them follows a merge that is missing.
+        let lineages = || others.iter().map(|other| &other.lineage).chain(&earlier_eras);
+        let theirs = DotSet::union(lineages().map(|lineage| &lineage.dots));
+        let is_theirs = |lineage: &Lineage| {
+            lineage.dots.within(&theirs)
+                && (lineage.era.is_none() || lineages().any(|it| it.era == lineage.era))
+        };
+        // The others may never have had an era that this version's coordinator has begun.
+        if let Some(start) =
+            self.version.era_starts().find(|start| rest.begins_after(start) && is_theirs(start))
+        {
+            rest.era = start.era;
+        }
+        // An editor's value needs the very attempt that it follows, unless that was deleted.
+        let is_needed = others.iter().any(|other| {
+            !other.version.is_delete()
+                && other.lineage.starts_within(&self.lineage.dots)
+                && !other.lineage.starts_within(&theirs)
+        });
+        let is_deleted = || self.version.request.is_some_and(|mark| state.is_deleted(mark, &others));
+        is_theirs(&rest) && (!is_needed || is_deleted())
+    }
+
+    fn is_write_back(&self) -> bool {
+        self.version.receipt.is_some() && self.version.content.value().is_some()
+    }
+
+    /// Returns the part of the version's lineage that `others` must have for it to be redundant.
+    fn edits_to_keep(
+        &self,
+        state: &Siblings,
+        others: &[&Candidate],
+        is_duplicate: impl Fn(RequestMark) -> bool,
+    ) -> Lineage {
+        let is_write_back = self.is_write_back();
         let mut rest = self.lineage.clone();
         for write in self.version.writes() {
-            if write.kind == WriteKind::WriteBack || is_duplicate(&others, write.mark) {
+            if write.kind == WriteKind::WriteBack || is_duplicate(write.mark) {
                 rest.dots = rest.dots.minus(&write.span());
             }
         }
@@ -205,39 +230,27 @@ impl<'a> Candidate<'a> {
         if rest.follows_merge() || (rest.dots.is_empty() && (had_writes || has_own_era)) {
             rest.era = None;
         }
-        // The others need not be comparable with each other, as when one of them follows a merge that is missing.
-        let mut earlier_eras = state.earlier_eras_of(&others);
+        rest
+    }
+
+    /// Returns the lineages of the earlier eras from which `others` descend, unless they must not hide this version.
+    fn earlier_eras_of(&self, state: &Siblings, others: &[&Candidate]) -> Vec<Lineage> {
+        let mut eras = Vec::new();
+        // If a version's coordinator lacked its parent, only that parent has the starts of eras.
+        for (dot, version) in state.iter().chain(state.hidden()) {
+            if others.iter().any(|later| later.lineage.dots.contains(*dot)) {
+                eras.extend(version.era_starts().chain(version.replaced_eras()));
+            }
+        }
         // A retry may have made another change than its abandoned attempt, so it stays beside one of another era.
-        let has_own_retry = !earlier_eras.is_empty()
+        let has_own_retry = !eras.is_empty()
             && self.version.requests().any(|write| {
-                let mut known = others.iter().map(|other| &other.lineage).chain(&earlier_eras);
+                let mut known = others.iter().map(|other| &other.lineage).chain(&eras);
                 state.is_live_retry(write.mark)
                     && !known.any(|lineage| lineage.dots.contains(write.dot))
-                    && !state.is_deleted(write.mark, &others)
+                    && !state.is_deleted(write.mark, others)
             });
-        if has_own_retry {
-            earlier_eras.clear();
-        }
-        let lineages = || others.iter().map(|other| &other.lineage).chain(&earlier_eras);
-        let theirs = DotSet::union(lineages().map(|lineage| &lineage.dots));
-        let is_theirs = |lineage: &Lineage| {
-            lineage.dots.within(&theirs)
-                && (lineage.era.is_none() || lineages().any(|it| it.era == lineage.era))
-        };
-        // The others may never have had an era that this version's coordinator has begun.
-        if let Some(start) =
-            self.version.era_starts().find(|start| rest.begins_after(start) && is_theirs(start))
-        {
-            rest.era = start.era;
-        }
-        // An editor's value needs the very attempt that it follows, unless that was deleted.
-        let is_needed = others.iter().any(|other| {
-            !other.version.is_delete()
-                && other.lineage.starts_within(&self.lineage.dots)
-                && !other.lineage.starts_within(&theirs)
-        });
-        let is_deleted = || self.version.request.is_some_and(|mark| state.is_deleted(mark, &others));
-        is_theirs(&rest) && (!is_needed || is_deleted())
+        if has_own_retry { Vec::new() } else { eras }
     }
 }
 

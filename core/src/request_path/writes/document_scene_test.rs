@@ -253,8 +253,14 @@ impl Scene {
     }
 
     pub(super) fn delete(&mut self, node: usize) -> Operation {
-        let basis = Basis::Context(self.read(node).context);
-        let delete = Operation::Delete { basis, request_id: self.request_id() };
+        let reader = self.read(node);
+        self.delete_as(node, reader)
+    }
+
+    /// Deletes what an editor has seen, which may have been on another node.
+    pub(super) fn delete_as(&mut self, node: usize, editor: Editor) -> Operation {
+        let delete =
+            Operation::Delete { basis: Basis::Context(editor.context), request_id: self.request_id() };
         self.send(node, &delete);
         delete
     }

@@ -40,6 +40,8 @@ mod partitions_test;
 mod peer_reads;
 mod pins;
 mod relay;
+#[cfg(test)]
+mod replaced_eras_test;
 mod replication;
 #[cfg(test)]
 mod retry_test;

@@ -60,8 +60,7 @@ fn delete_without_merge(scene: &mut Scene, [merger, deleter, _]: [usize; 3]) -> 
     let mut eve = scene.split_at("id=1");
     scene.update(merger, "cy=1");
     scene.save(merger, &mut eve, "eve=1");
-    let delete = Operation::Delete { basis: Basis::Context(eve.context), request_id: scene.request_id() };
-    scene.send(deleter, &delete);
+    scene.delete_as(deleter, eve);
     scene.read(deleter)
 }
 

@@ -1,7 +1,7 @@
 //! Updates whose function runs again after an uncertain attempt. Each increments the field `n`.
 
 use super::document_scene_test::{Editor, GONE, ORDERS, Scene, check, merge_at_read, merge_at_write, plugin};
-use super::eras_test::resolve_across_eras;
+use super::replaced_eras_test::resolve_across_eras;
 use crate::base::id::RequestId;
 use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, PluginAnswer, PluginCall};

@@ -124,11 +124,12 @@ impl Write {
             let deletes = Context::of_state(found, pre_read.viewed_at, shown);
             // If the client has read the key, the new value descends from what it read.
             if !has_read {
-                (context.parent, context.requests) = (deletes.parent.clone(), deletes.requests);
+                (context.parent, context.requests) = (deletes.parent, deletes.requests);
             } else if context.is_empty() {
-                context.parent = shown.map(|shown| Box::new(Parent::new(Lineage::default(), shown)));
-            }
-            if let (Some(parent), Some(of_deletes)) = (&mut context.parent, &deletes.parent) {
+                let of_deletes = deletes.parent.as_deref();
+                context.parent =
+                    shown.map(|shown| Box::new(Parent::following(of_deletes, Lineage::default(), shown)));
+            } else if let (Some(parent), Some(of_deletes)) = (&mut context.parent, &deletes.parent) {
                 parent.add_eras_of(of_deletes);
             }
             context.seen.join(&deletes.seen);

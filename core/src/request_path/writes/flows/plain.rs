@@ -179,8 +179,7 @@ fn deleted_earlier(write: &Write, siblings: &Siblings, earlier: Issued) -> Optio
     let listed = siblings.requests().find(|listed| listed.dot == earlier.dot);
     lineage.dots.join(&listed.map_or_else(|| DotSet::only(earlier.dot), |listed| listed.span()));
     let lineage = lineage.for_client(write.target.entry.settings.merge_at_write);
-    let replaced = context.parent.as_ref().map(|parent| parent.replaced_eras.clone()).unwrap_or_default();
-    Some(Box::new(Parent::with_eras(lineage, Shown::Nothing, replaced)))
+    Some(Box::new(Parent::following(context.parent.as_deref(), lineage, Shown::Nothing)))
 }
 
 /// Rejects a write that would exceed a key's sibling or size limit (R12). A write that covers no live sibling

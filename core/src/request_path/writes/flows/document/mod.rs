@@ -223,8 +223,7 @@ impl Document {
             }
             *seen = std::mem::take(&mut self.client_seen);
             let base = write.context.as_ref().and_then(|context| context.parent.as_deref());
-            let replaced = base.map(|base| base.replaced_eras.clone()).unwrap_or_default();
-            *parent = Some(Box::new(Parent::with_eras(lineage, sent, replaced)));
+            *parent = Some(Box::new(Parent::following(base, lineage, sent)));
             *requires = Some(issued.dot);
         } else if let Some(parent) = parent {
             parent.shown = sent;
