@@ -28,7 +28,7 @@ pub struct Done {
     pub request: RequestMark,
 }
 
-/// A key's most recent completed requests, in ascending order.
+/// A key's most recent completed requests, in ascending order. During a write or merge it can exceed `DONE_MAX`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DoneSet(Vec<Done>);
 
@@ -64,16 +64,15 @@ impl DoneSet {
         }
     }
 
-    /// Inserts an entry, and evicts the oldest if the set is full.
     fn insert(&mut self, done: Done) {
-        match self.0.binary_search(&done) {
-            Err(place) if self.0.len() < DONE_MAX => self.0.insert(place, done),
-            Ok(_) | Err(0) => {}
-            Err(place) => {
-                self.0.copy_within(1..place, 0);
-                self.0[place - 1] = done;
-            }
+        if let Err(place) = self.0.binary_search(&done) {
+            self.0.insert(place, done);
         }
+    }
+
+    /// Evicts the oldest entries until the set is within its limit.
+    pub(super) fn keep_newest(&mut self) {
+        self.0.drain(..self.0.len().saturating_sub(DONE_MAX));
     }
 
     /// Drops the entries that are outside the retry window at `now`.
@@ -103,6 +102,8 @@ mod tests {
         let (mut forward, mut backward) = (DoneSet::default(), DoneSet::default());
         (1..=100).for_each(|millis| forward.join(&done(millis)));
         (1..=100).rev().for_each(|millis| backward.join(&done(millis)));
+        forward.keep_newest();
+        backward.keep_newest();
         assert_eq!(forward, backward);
         assert_eq!(forward.iter().len(), DONE_MAX);
         assert!(forward.iter().any(|done| done.stamp.millis == 100));

@@ -10,7 +10,7 @@
 
 use super::done::RETRY_WINDOW_MS;
 use super::mark::{RANK_BITS, RANK_MAX};
-use super::{DoneSet, DotSet, RequestMark, Siblings, Version};
+use super::{DotSet, RequestMark, Siblings, Version};
 use crate::base::id::{ActorId, Dot, Millis};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -145,16 +145,15 @@ impl Siblings {
         dots
     }
 
-    /// Returns the live versions of whose request a write has replaced another attempt, as the context or one of these
-    /// `lists` of replaced requests shows.
-    pub(super) fn replaced_attempts(&self, lists: &[&DoneSet]) -> Vec<Dot> {
+    /// Returns the live versions of whose request a write has replaced another attempt.
+    pub(super) fn replaced_attempts(&self) -> Vec<Dot> {
         let has_retries = self.seen().last(FIRST_ATTEMPTS) > 0;
         let mut replaced = Vec::new();
         for (dot, version) in self.iter() {
-            let mut listed = lists.iter().flat_map(|list| list.iter());
             // If an attempt with another context is live, that may be what replaced the listed one.
-            let is_listed = listed.any(|done| done.dot != *dot && version.duplicates(done.request))
-                && self.live_attempts(version).all(|mark| version.duplicates(mark));
+            let is_listed =
+                self.done().iter().any(|done| done.dot != *dot && version.duplicates(done.request))
+                    && self.live_attempts(version).all(|mark| version.duplicates(mark));
             if is_listed
                 || (has_retries && self.seen().covers_first_attempt(version) && !self.has_live_retry(version))
             {

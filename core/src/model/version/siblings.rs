@@ -33,6 +33,7 @@ impl Siblings {
     #[must_use]
     pub fn with_done(mut self, done: DoneSet) -> Siblings {
         self.done = done;
+        self.done.keep_newest();
         self
     }
 
@@ -139,7 +140,8 @@ impl Siblings {
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);
         self.drop_first_attempts();
-        self.remove(&self.replaced_attempts(&[&self.done]));
+        self.remove(&self.replaced_attempts());
+        self.done.keep_newest();
         debug_assert!(!self.seen.covers_first_attempt(&version), "{dot} needs the mark of a retry");
         let at = self.versions.partition_point(|(other, _)| *other < dot);
         self.versions.insert(at, (dot, version));
@@ -150,17 +152,24 @@ impl Siblings {
     /// which the local content is kept.
     #[must_use]
     pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
-        // The joined list keeps only the newest requests of both sides. After a network partition, one that it evicts
-        // may be the only sign that an attempt of the other side has been replaced.
-        let done_before = self.done.clone();
-        let reused = self.fold(other);
-        self.remove(&self.replaced_attempts(&[&self.done, &done_before, &other.done]));
+        let reused = self.join(other);
+        // This comes first, because the newer requests of one side of a network partition would otherwise evict the only
+        // sign that the other side has replaced an attempt.
+        self.remove(&self.replaced_attempts());
+        self.done.keep_newest();
         reused
     }
 
     /// Merges an older stored fragment of the same copy into this one. Unlike [`Siblings::sync`], it removes no
     /// duplicate attempts: that takes the whole state, and the disk must return what was written.
     pub(crate) fn fold(&mut self, other: &Siblings) -> Vec<Dot> {
+        let reused = self.join(other);
+        self.done.keep_newest();
+        reused
+    }
+
+    /// The common part of [`Siblings::sync`] and [`Siblings::fold`]. It keeps all replaced requests of both states.
+    fn join(&mut self, other: &Siblings) -> Vec<Dot> {
         let mut reused = Vec::new();
         self.done.join(&other.done);
         if self.seen == other.seen && self.same_dots(other) {

@@ -149,13 +149,16 @@ fn both_sides_begin_an_era() {
 #[test]
 fn put_if_absent_keeps_replaced_eras() {
     let settings = Settings { r: 1, ..merge_at_write() };
-    check(settings, "id=3", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
-        abandon_attempt(scene, order, None);
-        resolve_across_eras(scene, a, b);
-        scene.delete(a);
-        let creation = scene.put("id=3", Basis::Absent, None, None);
-        scene.send(a, &creation);
-    });
+    for has_read in [false, true] {
+        check(settings.clone(), "id=3", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+            let basis = if has_read { Basis::Unchanged(scene.read(a).context) } else { Basis::Absent };
+            abandon_attempt(scene, order, None);
+            resolve_across_eras(scene, a, b);
+            scene.delete(a);
+            let creation = scene.put("id=3", basis, None, None);
+            scene.send(a, &creation);
+        });
+    }
 }
 
 #[test]

@@ -251,9 +251,9 @@ fn replacing_any_attempt_replaces_all() {
 
 #[test]
 fn each_side_remembers_its_replaced_requests() {
-    for writer in 0..2 {
+    for (seen, writer) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         let (mut cluster, contexts) = store_twice(false);
-        let mut basis = contexts[writer].clone();
+        let mut basis = contexts[seen].clone();
         for _ in 0..8 {
             basis = context_of(cluster.put(writer, Level::One, "v2", basis));
         }
@@ -266,7 +266,7 @@ fn each_side_remembers_its_replaced_requests() {
         heal(&mut cluster);
         let mut shown = values(&cluster.get(2, Level::All));
         shown.sort();
-        assert_eq!(shown, ["other", "v2"], "{writer}");
+        assert_eq!(shown, ["other", "v2"], "{seen} {writer}");
     }
 }
 
