@@ -465,7 +465,7 @@ fn read_done(head: &mut Reader) -> Result<DoneSet, Malformed> {
         return Err(Malformed("requests done"));
     }
     // Leave space for the entry that a write to this state will add.
-    let mut entries = Vec::with_capacity(DONE_MAX.min(count + 1));
+    let mut entries = Vec::with_capacity(count + 1);
     for _ in 0..count {
         entries.push(head.read("request done", take_done)?);
     }
