@@ -147,7 +147,7 @@ class Entry(Handle[Mode]):
     async def delete(
         self, *, if_unchanged: bool = False, request_id: bytes | None = None
     ) -> kv.WriteReply | None:
-        """Deletes this entry's versions. Returns None if the read found nothing to delete.
+        """Deletes this entry's versions. Returns None, and sends nothing, if the entry has no context.
 
         Any other version stays, such as the result of a merged put. The reply's `siblings` is then above 1.
         """
