@@ -224,9 +224,9 @@ impl World {
         let mut seen = facts.seen.clone();
         let facts = &self.history.ops[op];
         if self.history.is_document(key) {
-            // A put into a successor gives up the collected document, which can no longer become its sibling.
-            seen.dots
-                .retain(|dot| context.seen.contains(*dot) || !self.history.was_collected(key, *dot, stamp));
+            // A put into a successor gives up a collected or lost document, which can no longer become its sibling.
+            let is_gone = |dot| self.history.was_collected(key, dot, stamp) || self.is_lost(key, dot);
+            seen.dots.retain(|dot| context.seen.contains(*dot) || !is_gone(*dot));
         }
         if policy != Policy::Lww {
             c5_no_false_concurrency::on_context(op, &seen.dots, &context.seen)?;

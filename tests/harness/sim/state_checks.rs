@@ -197,6 +197,14 @@ impl World {
         seen.minus(&DotSet::union(all).minus(&DotSet::union(known))) != *seen
     }
 
+    /// Returns whether no machine knows of a write any longer, not even through a hint. C1 checks that it may be lost.
+    pub(super) fn is_lost(&self, key: KeyIndex, dot: Dot) -> bool {
+        let storage_key = &self.history.keys[key].storage_key;
+        let ids = Vec::from_iter(self.machines.iter().map(|machine| machine.id));
+        let mut states = self.machines.all().filter_map(|it| it.kept_state(&self.options, storage_key, &ids));
+        !states.any(|state| state.seen().contains(dot))
+    }
+
     fn seen_on_disk(&self, node: usize, index: KeyIndex) -> Option<DotSet> {
         let record = self.read_now(node, &self.history.keys[index].storage_key).ok()??;
         codec::state(&record).ok().map(|state| state.seen())
