@@ -22,6 +22,8 @@ const ATTEMPTS_MAX: usize = 5;
 /// How many writes a key remembers, and by default for how long (docs/concepts/atomic.md).
 const WRITES_REMEMBERED: usize = 32;
 const RETRY_WINDOW_MS: u64 = 60_000;
+/// How many of them it remembers after that time.
+const WRITES_ALWAYS_REMEMBERED: usize = 8;
 /// The share of retries that wait so long that the key may have forgotten the first attempt.
 const LATE_RETRY_PERMILLE: u64 = 300;
 const LATE_RETRY_US_MAX: u64 = 700_000;
@@ -128,19 +130,24 @@ impl World {
         }
     }
 
-    /// Returns whether a request is a retry, and its key may have forgotten the first attempt by its age or by the number
-    /// of later writes.
+    /// Returns whether a key may have forgotten an earlier attempt of a request, by its age or by the number of later
+    /// writes.
     fn may_be_forgotten(&self, number: usize) -> bool {
         let writes = &self.atomic.history.writes;
         let Some(index) = self.atomic.sent[number].write else { return false };
-        let [first, _, ..] = &writes[index].attempts[..] else { return false };
-        let window_ms =
-            if self.options.retry_window_ms > 0 { self.options.retry_window_ms } else { RETRY_WINDOW_MS };
-        let is_old = (self.now_us - first.begun_us) / 1_000 + SKEW_MS_MAX >= window_ms;
+        let [first, retries @ ..] = &writes[index].attempts[..] else { return false };
         let of_key = writes.iter().filter(|write| write.key == writes[index].key);
         let since = of_key.filter(|write| write.attempts.iter().any(|it| it.ended_us >= first.begun_us));
         // The request itself is among them.
-        is_old || since.count() > WRITES_REMEMBERED
+        let later = since.count().saturating_sub(1);
+        let has_short_window = self.options.retry_window_ms > 0;
+        if retries.is_empty() {
+            // A coordinator that was outbid looks for its own proposal. A production key would still remember that.
+            return has_short_window && (WRITES_ALWAYS_REMEMBERED..WRITES_REMEMBERED).contains(&later);
+        }
+        let window_ms = if has_short_window { self.options.retry_window_ms } else { RETRY_WINDOW_MS };
+        let is_old = (self.now_us - first.begun_us) / 1_000 + SKEW_MS_MAX >= window_ms;
+        is_old || later >= WRITES_REMEMBERED
     }
 
     /// Records the answer to a write, and schedules the client's next request.
