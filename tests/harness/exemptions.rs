@@ -44,7 +44,8 @@ pub enum Exemption {
     AtomicWriteRepeated,
     /// P9: an atomic write was uncertain during a membership change.
     UncertainInMove,
-    /// atomic.md, "Retries": a retry came after the key had forgotten writes that may include its first attempt.
+    /// atomic.md, "Retries": a retry came after the key had forgotten writes that may include its first attempt. With
+    /// the short retry windows of the simulator, a coordinator's repeated proposal can be such a retry.
     AtomicAttemptForgotten,
     /// P9: a clock that was far ahead keeps an atomic key from being collected.
     WrittenInFuture,

@@ -225,7 +225,10 @@ impl World {
         let facts = &self.history.ops[op];
         if self.history.is_document(key) {
             // A put into a successor gives up a collected or lost document, which can no longer become its sibling.
-            let is_gone = |dot| self.history.was_collected(key, dot, stamp) || self.is_lost(key, dot);
+            let is_gone = |dot| {
+                self.history.was_collected(key, dot, stamp)
+                    || Exemption::BaseLostWithDisk.applies_if(self.is_lost(key, dot))
+            };
             seen.dots.retain(|dot| context.seen.contains(*dot) || !is_gone(*dot));
         }
         if policy != Policy::Lww {

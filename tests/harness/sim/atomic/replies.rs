@@ -140,13 +140,13 @@ impl World {
         let since = of_key.filter(|write| write.attempts.iter().any(|it| it.ended_us >= first.begun_us));
         // The request itself is among them.
         let later = since.count().saturating_sub(1);
-        let has_short_window = self.options.retry_window_ms > 0;
-        if retries.is_empty() {
-            // A coordinator that was outbid looks for its own proposal. A production key would still remember that.
-            return has_short_window && (WRITES_ALWAYS_REMEMBERED..WRITES_REMEMBERED).contains(&later);
-        }
-        let window_ms = if has_short_window { self.options.retry_window_ms } else { RETRY_WINDOW_MS };
+        let window_ms =
+            if self.options.retry_window_ms > 0 { self.options.retry_window_ms } else { RETRY_WINDOW_MS };
         let is_old = (self.now_us - first.begun_us) / 1_000 + SKEW_MS_MAX >= window_ms;
+        if retries.is_empty() {
+            // A coordinator that was outbid looks for its own proposal. No request outlasts the window of production.
+            return is_old && (WRITES_ALWAYS_REMEMBERED..WRITES_REMEMBERED).contains(&later);
+        }
         is_old || later >= WRITES_REMEMBERED
     }
 
