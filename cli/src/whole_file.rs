@@ -1,7 +1,7 @@
 //! Replaces files atomically: a reader sees the old contents or the new, never a part.
 //!
-//! The new file is synced before it is renamed into place. Its directory is neither created nor synced. Unlike
-//! with `tempfile`, it has a fixed name, so that a process which is killed again and again leaves only one behind.
+//! The new file is synced before it is renamed into place. Its directory is neither created nor synced. The
+//! new file has a fixed name, which `tempfile` would not give it, so that repeated crashes leave only one behind.
 
 use anyhow::{Context as _, Result};
 use std::{
