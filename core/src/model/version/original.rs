@@ -58,59 +58,16 @@ impl Siblings {
             return None;
         }
         // An ancestor that is hidden takes no part in the join.
-        complete.retain(|(dot, _)| self.is_visible(*dot));
+        let visible = Vec::from_iter(self.visible().map(|(dot, _)| *dot));
+        complete.retain(|(dot, _)| visible.contains(dot));
         if complete.is_empty()
-            && let Some(survivor) = self.oldest_survivor(&edits)
+            && let Some(survivor) = oldest_survivor(&edits, &visible)
         {
             let left_out = writes.minus(&survivor.missing);
             return Some(MissingOriginal { writes, left_out, successor: Some(survivor.dot) });
         }
-        let successor = self.successor_among(&complete, &creations, &edits);
+        let successor = successor_among(&complete, &creations, &edits, &visible);
         Some(MissingOriginal { left_out: writes.clone(), writes, successor })
-    }
-
-    /// Returns a `complete` version that may have replaced an original. The `creations` are complete too, but follow a
-    /// delete that lacks its own original.
-    fn successor_among(
-        &self,
-        complete: &[(Dot, Past)],
-        creations: &[(Dot, Past)],
-        edits: &[OrphanedEdit],
-    ) -> Option<Dot> {
-        for (dot, other) in complete {
-            // Creations after one delete can be joined with each other. A document without an era needs their merge.
-            let needs_merge = other.ancestors()[0].lineage.era.is_none();
-            if edits.iter().any(|edit| may_succeed(other, &edit.past))
-                || (needs_merge && creations.iter().any(|(_, creation)| may_succeed(other, creation)))
-            {
-                return Some(*dot);
-            }
-        }
-        for (dot, creation) in creations {
-            if self.is_visible(*dot) && edits.iter().any(|edit| needs_merge_to_join(creation, &edit.past)) {
-                return Some(*dot);
-            }
-        }
-        None
-    }
-
-    /// Returns the oldest edit that has survived a delete. If no version is complete, it is the key's document for the
-    /// edits of all other originals. Of two with the same time, the first by dot counts.
-    fn oldest_survivor<'a>(&self, edits: &'a [OrphanedEdit]) -> Option<&'a OrphanedEdit> {
-        edits.iter().find(|survivor| {
-            let others = Vec::from_iter(
-                edits.iter().filter(|it| survivor.missing.intersection(&it.missing).is_empty()),
-            );
-            let precedes = |other: &&OrphanedEdit| {
-                let (survivor, other) = (&survivor.past, &other.past);
-                is_unrelated(survivor, other) && (is_older(survivor, other) || !is_older(other, survivor))
-            };
-            !others.is_empty() && others.iter().all(precedes) && self.is_visible(survivor.dot)
-        })
-    }
-
-    fn is_visible(&self, dot: Dot) -> bool {
-        self.visible().any(|(visible, _)| *visible == dot)
     }
 
     /// Returns whether the versions must not be joined until it is known what became of an original.
@@ -158,6 +115,45 @@ impl KeyState {
             _ => self.stamp(),
         }
     }
+}
+
+/// Returns a `complete` version that may have replaced an original. The `creations` are complete too, but follow a
+/// delete that lacks its own original.
+fn successor_among(
+    complete: &[(Dot, Past)],
+    creations: &[(Dot, Past)],
+    edits: &[OrphanedEdit],
+    visible: &[Dot],
+) -> Option<Dot> {
+    for (dot, other) in complete {
+        // Creations after one delete can be joined with each other. A document without an era needs their merge.
+        let needs_merge = other.ancestors()[0].lineage.era.is_none();
+        if edits.iter().any(|edit| may_succeed(other, &edit.past))
+            || (needs_merge && creations.iter().any(|(_, creation)| may_succeed(other, creation)))
+        {
+            return Some(*dot);
+        }
+    }
+    for (dot, creation) in creations {
+        if visible.contains(dot) && edits.iter().any(|edit| needs_merge_to_join(creation, &edit.past)) {
+            return Some(*dot);
+        }
+    }
+    None
+}
+
+/// Returns the oldest edit that has survived a delete. If no version is complete, it is the key's document for the
+/// edits of all other originals. Of two with the same time, the first by dot counts.
+fn oldest_survivor<'a>(edits: &'a [OrphanedEdit], visible: &[Dot]) -> Option<&'a OrphanedEdit> {
+    edits.iter().find(|survivor| {
+        let others =
+            Vec::from_iter(edits.iter().filter(|it| survivor.missing.intersection(&it.missing).is_empty()));
+        let precedes = |other: &&OrphanedEdit| {
+            let (survivor, other) = (&survivor.past, &other.past);
+            is_unrelated(survivor, other) && (is_older(survivor, other) || !is_older(other, survivor))
+        };
+        !others.is_empty() && others.iter().all(precedes) && visible.contains(&survivor.dot)
+    })
 }
 
 /// Returns the writes of the values that a version builds on, and whose document is missing from `all` versions.

@@ -44,6 +44,8 @@ mod relay;
 mod replaced_eras_test;
 mod replication;
 #[cfg(test)]
+mod retry_partitions_test;
+#[cfg(test)]
 mod retry_test;
 mod shown_values;
 #[cfg(test)]

@@ -444,6 +444,7 @@ fn put_done(head: &mut BytesMut, done: &DoneSet) {
     if done.iter().len() == 0 {
         return;
     }
+    debug_assert!(done.iter().len() <= DONE_MAX, "a longer list of requests could not be decoded");
     let mut fields = Fields::<{ 1 + DONE_MAX * DONE_BYTES_MAX }>::new();
     fields.varint(done.iter().len() as u64);
     for Done { stamp, dot, request } in done.iter() {
