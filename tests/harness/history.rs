@@ -356,6 +356,11 @@ impl History {
         issued.get(first).map(|(_, at_us)| *at_us)
     }
 
+    /// Returns whether a disk with a copy of the key was lost after this write was stored.
+    pub fn lost_copy_after(&self, key: KeyIndex, dot: Dot) -> bool {
+        self.issued_us(dot).is_some_and(|at_us| self.losses.copies_lost_since(&self.keys[key], at_us) > 0)
+    }
+
     /// Records a write that appears in a state for the first time.
     pub fn learn(&mut self, dot: Dot, fact: DotFact) {
         let seen = match fact.op {

@@ -345,8 +345,7 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
 
 /// Returns whether the replicas have not `seen` a write, and a disk was lost after it was stored.
 fn is_lost(history: &History, write: &Stored, seen: &DotSet) -> bool {
-    let key = &history.keys[write.key];
     !seen.contains(write.dot)
         && !history.was_collected(write.key, write.dot, Stamp::default())
-        && history.issued_us(write.dot).is_some_and(|at_us| history.losses.copies_lost_since(key, at_us) > 0)
+        && history.lost_copy_after(write.key, write.dot)
 }

@@ -199,11 +199,10 @@ impl World {
 
     /// Returns whether a disk was lost after a write was stored, and no machine knows of it, not even through a hint.
     pub(super) fn is_lost(&self, key: KeyIndex, dot: Dot) -> bool {
-        let (history, facts) = (&self.history, &self.history.keys[key]);
-        if history.issued_us(dot).is_none_or(|at_us| history.losses.copies_lost_since(facts, at_us) == 0) {
+        if !self.history.lost_copy_after(key, dot) {
             return false;
         }
-        let storage_key = &facts.storage_key;
+        let storage_key = &self.history.keys[key].storage_key;
         let ids = Vec::from_iter(self.machines.iter().map(|machine| machine.id));
         let mut states = self.machines.all().filter_map(|it| it.kept_state(&self.options, storage_key, &ids));
         !states.any(|state| state.seen().contains(dot))
