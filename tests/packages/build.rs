@@ -53,14 +53,37 @@ fn tests_enable_no_other_features() {
 }
 
 #[test]
-fn test_profile_rebuilds_only_four_packages() {
+fn test_profile_rebuilds_few_dependencies() {
     let (program, tested) = (plan(&["build"]), plan(&["build", "--profile", "test"]));
-    let mut directories = BTreeSet::new();
+    let mut dependencies = BTreeSet::new();
     for (unit, _) in program.difference(&tested) {
-        let (package, _) = unit.split_once('#').unwrap();
-        directories.insert(package.rsplit('/').next().unwrap());
+        if let Some((_, package)) = unit.split_once("crates.io-index#") {
+            dependencies.insert(package.split('@').next().unwrap());
+        }
     }
-    assert_eq!(directories, BTreeSet::from(["cli", "core", "server", "storage"]));
+    assert_eq!(dependencies, BTreeSet::from(["wasmtime", "zstd", "zstd-safe", "zstd-sys"]));
+}
+
+#[test]
+fn macros_share_the_programs_libraries() {
+    let (mut compiled, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    for unit in units(&["build"]) {
+        if unit["target"]["kind"][0] == "lib" && !compiled.insert(unit["pkg_id"].to_string()) {
+            twice.insert(unit["target"]["name"].as_str().unwrap().to_owned());
+        }
+    }
+    // Cranelift's build script needs only a small part of these, so sharing them would save little.
+    let small = ["cranelift_bitset", "pulley_interpreter", "wasmtime_internal_core"];
+    assert_eq!(Vec::from_iter(twice), small, "enable the program's features in cli's build-dependencies");
+}
+
+/// After an upgrade of wasmtime, `cli/Cargo.toml` could name another version of Cranelift, and add it to the build.
+#[test]
+fn cranelift_has_split_functions() {
+    let mut units = units(&["build"]);
+    units.retain(|unit| unit["target"]["name"] == "cranelift_codegen");
+    assert_eq!(units.len(), 1, "give cli/Cargo.toml the version of cranelift-codegen that wasmtime uses");
+    assert!(units[0]["features"].as_array().unwrap().contains(&"isle-split-match".into()));
 }
 
 #[test]

@@ -156,8 +156,9 @@ fn calendar_time_ms(text: &str, default_offset: Option<i16>) -> Result<i64> {
     let day = time::Date::from_calendar_date(date.year.into(), month, date.day).map_err(|_| unknown())?;
     let mut at_ms = (day.midnight().assume_utc().unix_timestamp() - i64::from(offset_minutes) * 60) * 1_000;
     if let Some(time) = time {
-        let seconds = (i64::from(time.hour) * 60 + i64::from(time.minute)) * 60 + i64::from(time.second);
-        at_ms += seconds * 1_000 + i64::from(time.nanosecond / 1_000_000);
+        let (second, nanosecond) = (time.second.unwrap_or(0), time.nanosecond.unwrap_or(0));
+        let seconds = (i64::from(time.hour) * 60 + i64::from(time.minute)) * 60 + i64::from(second);
+        at_ms += seconds * 1_000 + i64::from(nanosecond / 1_000_000);
     }
     Ok(at_ms)
 }
