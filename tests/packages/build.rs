@@ -61,7 +61,8 @@ fn test_profile_rebuilds_few_dependencies() {
             dependencies.insert(package.split('@').next().unwrap());
         }
     }
-    assert_eq!(dependencies, BTreeSet::from(["wasmtime", "zstd", "zstd-safe", "zstd-sys"]));
+    // The plan shows a package with other settings and those that depend on it directly, as zstd-safe does.
+    assert_eq!(dependencies, BTreeSet::from(["wasmtime", "zstd-safe", "zstd-sys"]));
 }
 
 #[test]
