@@ -3,8 +3,8 @@
 
 use std::{env, fmt::Write as _, fs, io, path::Path, process::Command};
 
-/// What toolchains and file managers leave behind, and the SDK of an earlier release.
-const LEFT_OUT: [&str; 6] = ["target", "node_modules", "dist", "Cargo.lock", ".DS_Store", "7e2c27e"];
+/// What toolchains and file managers leave behind.
+const LEFT_OUT: [&str; 5] = ["target", "node_modules", "dist", "Cargo.lock", ".DS_Store"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut version = env::var("CARGO_PKG_VERSION")?;

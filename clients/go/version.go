@@ -1,4 +1,4 @@
 package merganser
 
 // Version is the release of Merganser that this client belongs to.
-const Version = "0.1.4"
+const Version = "0.1.5"

@@ -81,10 +81,6 @@ impl Cluster {
         self.clock_offset_ms = recorded.trim().parse::<i64>().unwrap() - now_ms;
     }
 
-    pub(crate) fn addresses(&self) -> Vec<String> {
-        self.ports.iter().map(|[client, ..]| format!("127.0.0.1:{client}")).collect()
-    }
-
     pub(crate) fn program(&self) -> Command {
         let mut command = Command::new(program());
         command.current_dir(self.dir.path());

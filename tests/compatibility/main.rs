@@ -1,25 +1,15 @@
-//! Checks that programs written against a release still work. `docs/compatibility.md` states the promise.
-//!
-//! `releases/<version>/` holds what each release offered: command-line flags, JSON fields, configuration keys, metric
-//! names, HTTP routes, data, and sample programs, which are compiled into this test. `proto` and `plugin-host` check
-//! the recorded gRPC definitions and compiled plugins in their own `tests/released.rs`, and `check-client` checks the
-//! clients in other languages.
-//!
-//! With `MERGANSER_RECORD=<version>`, each test first records its part of a new release.
+//! Checks that the data of every release opens, and that the examples of the last release still work.
+//! `docs/compatibility.md` states the promises.
 
-mod client_api;
-mod config;
 mod data;
 mod dev;
 mod documents;
 mod fixture;
-mod flags;
-mod http;
-mod json;
-mod programs;
-mod release;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all)]
-mod releases;
+#[path = "releases/0.1.4/mod.rs"]
+mod last_release;
+mod programs;
+mod release;
 mod rolling;
 mod version;

@@ -2,12 +2,16 @@
 
 use crate::{
     dev::Dev,
-    http,
     release::{Release, program, repository},
 };
 use semver::{Version, VersionReq};
 use serde_json::Value;
-use std::{fs, process::Command};
+use std::{
+    fs,
+    io::{Write, read_to_string},
+    net::TcpStream,
+    process::Command,
+};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -65,7 +69,7 @@ fn program_reports_the_version() {
     assert_eq!(printed.split_whitespace().nth(1), Some(VERSION));
     assert_eq!(printed.trim(), concat!("merganser ", env!("VERSION_AND_COMMIT")));
 
-    let dev = Dev::start(program());
+    let dev = Dev::start();
     let node = &dev.addresses("client")[0];
     let mut command = Command::new(program());
     command.current_dir(&dev.dir).args(["--json", "--timeout", "90s", "--node", node, "cluster", "status"]);
@@ -73,7 +77,9 @@ fn program_reports_the_version() {
     for index in 0..dev.addresses("client").len() {
         assert_eq!(status["nodes"][index]["answer"]["version"], VERSION);
     }
-    let metrics = http::send(&dev.addresses("admin")[0], "GET /metrics").body;
+    let mut admin = TcpStream::connect(&dev.addresses("admin")[0]).unwrap();
+    admin.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    let metrics = read_to_string(admin).unwrap();
     let build = metrics.lines().find(|line| line.starts_with("merganser_build{")).unwrap();
     assert!(build.contains(&format!("version=\"{VERSION}\"")), "{build}");
 }
