@@ -112,7 +112,7 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
     }
 
     let finalized = cluster.output_of(&["cluster", "finalize"]).await;
-    assert!(finalized.contains("finalized for protocol 10"), "{finalized}");
+    assert!(finalized.contains("finalized for protocol 11"), "{finalized}");
     eventually("yjs is allowed", async || {
         let created = cluster.output_of(&create_yjs).await;
         ensure!(created.contains("lattice:yjs"), "{created}");
@@ -127,7 +127,7 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
     cluster.nodes[2] = cluster.operator.serve(2, &tls, EARLIER);
     assert!(!cluster.nodes[2].wait().await.unwrap().success());
     let said = cluster.operator.log(2);
-    assert!(said.contains("finalized for protocol 10, but this node supports at most 3"), "{said}");
+    assert!(said.contains("finalized for protocol 11, but this node supports at most 3"), "{said}");
 }
 
 #[tokio::test]

@@ -390,7 +390,7 @@ mod tests {
         let refusal = this.check_hello(&older.hello(&[1; 32]), None).unwrap_err().to_string();
         assert_eq!(
             refusal,
-            "the peer supports protocol 3, but this node supports protocol 10; upgrade the older node"
+            "the peer supports protocol 3, but this node supports protocol 11; upgrade the older node"
         );
         assert!(matches!(
             older.check_hello(&this.hello(&[1; 32]), Some(high)),
