@@ -419,3 +419,36 @@ fn contradictory_datacenters_are_refused() {
         );
     }
 }
+
+#[test]
+#[ignore = "long: needs Helm"]
+fn nodes_share_a_host_only_on_request() {
+    if !has_helm() {
+        return;
+    }
+    let mut release = Release::new();
+    // `helm upgrade --reuse-values` leaves the value unset.
+    for values in ["nodes: 3", "allowSharedHosts: null"] {
+        release.render(values);
+        let rule = &release.spec()["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+            [0];
+        assert_eq!(rule["topologyKey"], "kubernetes.io/hostname");
+        assert_eq!(rule["labelSelector"], release.objects["nodes"]["spec"]["selector"]);
+    }
+    release.render("allowSharedHosts: true");
+    assert!(release.spec()["affinity"].is_null());
+}
+
+#[test]
+#[ignore = "long: needs Helm"]
+fn a_backup_job_has_a_valid_name_and_keeps_its_failed_pods() {
+    if !has_helm() {
+        return;
+    }
+    let mut release = Release::new();
+    release.render_as(&"a".repeat(53), "backup: {claim: backups, tlsSecret: operator, parts: 256}");
+    let cron_job = &release.objects["backup"];
+    // Kubernetes appends the time in minutes, and the part's index.
+    assert!(format!("{}-30000000-255", text(&cron_job["metadata"]["name"])).len() <= 63);
+    assert_eq!(cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["restartPolicy"], "Never");
+}

@@ -53,3 +53,9 @@ fn the_build_stage_has_the_rust_version_that_the_workspace_asks_for() {
     let base = &build_stage()[0];
     assert!(base.contains(concat!("rust:", env!("CARGO_PKG_RUST_VERSION"), "-slim")), "{base}");
 }
+
+#[test]
+fn the_data_is_in_a_volume() {
+    let text = std::fs::read_to_string(file("packaging/container/Containerfile")).unwrap();
+    assert!(text.contains("\nVOLUME /var/lib/merganser\n"));
+}

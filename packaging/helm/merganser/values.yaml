@@ -4,6 +4,9 @@ cluster: merganser
 # How many pods run. Changing it is one step of growing or shrinking the cluster: see docs/how-to/kubernetes.md.
 nodes: 3
 
+# Whether several pods may run on one host, whose loss can then take every replica of a key. For test clusters.
+allowSharedHosts: false
+
 # How many nodes the cluster was installed with; 0 means `nodes`. Set it before you first change `nodes`, and never change it.
 # The pods after the founders join by invitation.
 founders: 0

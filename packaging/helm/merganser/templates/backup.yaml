@@ -16,7 +16,8 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $.Release.Name | trunc 45 }}-backup
+  {{- /* A pod's host name adds eight digits of time and the part's index, and must fit 63 characters. */}}
+  name: {{ $.Release.Name | trunc 43 }}-backup
   labels: {{- include "merganser.labels" $ | nindent 4 }}
 spec:
   schedule: {{ .schedule | quote }}
@@ -38,7 +39,8 @@ spec:
             app.kubernetes.io/name: merganser-backup
             app.kubernetes.io/instance: {{ $.Release.Name }}
         spec:
-          restartPolicy: OnFailure
+          # With OnFailure, Kubernetes would delete the pod of a failed job, and with it the log.
+          restartPolicy: Never
           automountServiceAccountToken: false
           enableServiceLinks: false
           {{- with .serviceAccountName }}
