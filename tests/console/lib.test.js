@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { alarms } from "../../server/console/lib/alarms.js";
-import { hexDump, keyName } from "../../server/console/lib/bytes.js";
+import { editable, hexDump, keyName } from "../../server/console/lib/bytes.js";
 import { diff } from "../../server/console/lib/diff.js";
 import { between, read } from "../../server/console/lib/traffic.js";
 
@@ -62,35 +62,56 @@ test("a hex dump has offsets, and shows only printable bytes as text", () => {
   ]);
 });
 
-test("alarms name lost quorums and full disks", () => {
-  /** Each letter is a node: up, down, full, or joined without keys. @type {(states: string, settings?: object) => string[]} */
-  const raised = (states, settings) => {
+test("a text area keeps every line ending", () => {
+  for (const text of ["", "a\nb", "a\r\nb\r\n", "a\rb", "a\r\nb\nc\r", "\r\r\n", "␍\r\n\ue000\n"]) {
+    const { shown, restore } = editable(text);
+    assert.doesNotMatch(shown, /\r/);
+    assert.equal(restore(shown), text);
+  }
+  assert.equal(editable("a\r\nb").restore("a\nnew\nb"), "a\r\nnew\r\nb");
+});
+
+test("alarms name lost quorums, unavailable keys and full disks", () => {
+  /**
+   * Each letter is a node: up, down, starting, full, or joined without keys.
+   * @type {(states: string, settings?: object, more?: {zones?: string, unlisted?: string[], metrics?: object[]}) => string[]}
+   */
+  const raised = (states, settings, { zones = "", unlisted = [], metrics = [] } = {}) => {
     const nodes = [...states].map((state, index) => ({
-      name: "abcde"[index],
-      datacenter: "eu",
+      name: "abcdefg"[index],
+      datacenter: "default",
+      zone: zones[index] ?? "",
       share: state === "j" ? 0 : 0.2,
       link: state === "d" ? "down" : "up",
+      joining: state === "s",
       storage: { full: state === "f", lacking_bytes: 1 << 20 },
     }));
     const voters = nodes.filter((node) => node.share).map((node) => node.name);
-    const status = { node: "a", datacenter: "eu", nodes, chain: { voters } };
+    const status = { node: "a", datacenter: "default", nodes, metrics, chain: { voters, unlisted } };
     const keyspace = { name: "k", settings: { n: 3, r: 2, w: 2, copies: [], quorums: "sloppy", ...settings } };
     const found = alarms(/** @type {any} */ (status), [/** @type {any} */ (keyspace)]);
     return found.map(({ text }) => text.split(":")[0]);
   };
+  const [single, unavailable] = [{ n: 1, r: 1, w: 1 }, "Some keys of k may be unavailable"];
   assert.deepEqual(raised("uud"), []);
   assert.deepEqual(raised("uddj"), ["Quorum lost", "No majority"]);
   assert.deepEqual(raised("uud", { w: 3 }), ["Quorum lost"]);
   assert.deepEqual(raised("udd", { r: 1, w: 1 }), ["No majority"]);
-  assert.deepEqual(raised("udd", { copies: [{ datacenter: "us", n: 3 }] }), ["No majority"]);
-  assert.deepEqual(raised("uuudd"), []);
+  assert.deepEqual(raised("uuu", single), []);
+  assert.deepEqual(raised("uud", single), [unavailable]);
+  assert.deepEqual(raised("uus", single), [unavailable]);
+  assert.deepEqual(raised("uuuuddd"), [unavailable]);
+  assert.deepEqual(raised("uuuuddd", {}, { zones: "xxyyzzz" }), []);
+  assert.deepEqual(raised("uuudd"), ["Some keys of k may have too few replicas left"]);
   assert.deepEqual(raised("uuudd", { quorums: "strict" }), ["Some keys of k may have lost their quorum"]);
+  assert.deepEqual(raised("uud", {}, { unlisted: ["b"] }), ["No majority"]);
+  assert.deepEqual(raised("uuu", {}, { metrics: [{ name: "notices_range_lost", value: 1 }] }), ["Keys may be lost"]);
   assert.deepEqual(raised("uff"), ["Disk full on b, c"]);
 });
 
-test("an atomic keyspace counts the copies of all its datacenters", () => {
-  /** Each word is a datacenter with `n` copies, and each letter a node that is up or down. @type {(states: string, n: number) => string[]} */
-  const raised = (states, n) => {
+test("alarms cover the other datacenters on which a keyspace depends", () => {
+  /** Each word is a datacenter with `n` copies, and each letter a node that is up or down. @type {(states: string, n: number, settings?: object) => string[]} */
+  const raised = (states, n, settings) => {
     const words = states.split(" ");
     const nodes = words.flatMap((word, place) =>
       [...word].map((state, index) => ({
@@ -101,11 +122,18 @@ test("an atomic keyspace counts the copies of all its datacenters", () => {
       })),
     );
     const copies = words.map((_, place) => ({ datacenter: "abc"[place], n }));
-    const keyspace = { name: "k", settings: { policy: "atomic", n, r: 2, w: 2, copies, quorums: "strict" } };
-    const status = { node: "a0", datacenter: "a", nodes };
+    const keyspace = {
+      name: "k",
+      settings: { policy: "atomic", n, r: 2, w: 2, copies, quorums: "strict", ...settings },
+    };
+    const status = { node: "a0", datacenter: "a", nodes, metrics: [] };
     return alarms(/** @type {any} */ (status), [/** @type {any} */ (keyspace)]).map(({ text }) => text);
   };
   assert.deepEqual(raised("udd uuu uuu", 3), []);
   assert.match(String(raised("uuu ddd", 3)), /^Quorum lost: a0 cannot reach b0, b1, b2,/);
   assert.match(String(raised("uu ud ud", 1)), /^Some keys of k/);
+  assert.deepEqual(raised("uuu ddd", 3, { policy: "lww" }), []);
+  const remote = { policy: "lww", copies: [{ datacenter: "b", n: 3 }] };
+  assert.deepEqual(raised("udd uuu", 3, remote), []);
+  assert.match(String(raised("uuu ddd", 3, remote)), /^Quorum lost: a0 cannot reach b0, b1, b2,/);
 });

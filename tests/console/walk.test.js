@@ -220,7 +220,7 @@ test("under merganser dev", async (t) => {
     assertClean(412);
   });
 
-  await step("a partition shows with its hints and traffic, and an isolated node takes edits", async () => {
+  await step("a partition shows with its hints and traffic, and an isolated node takes writes", async () => {
     await follow("Cluster");
     await press("Isolate c");
     await sees("unreachable", card("Nodes"));
@@ -234,10 +234,11 @@ test("under merganser dev", async (t) => {
     await sees("as c sees them");
     await follow("Keyspaces");
     await follow("notes");
-    await follow(HTML);
-    await press("Merge by hand");
+    await press("New key");
+    await field("Key").fill("isolated");
     await field("Value").fill("alone");
-    await press("Save");
+    await field("Write to one replica, without checking for other writes").check();
+    await press("Create");
     await sees("alone", card("Value"));
     await follow("Cluster");
     await press("Heal");

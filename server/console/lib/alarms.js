@@ -9,6 +9,9 @@ const NAMES_MAX = 5;
 /** @param {Api["NodeStatus"]} node */
 export const isUnreachable = ({ health, link }) => health === "down" || link === "down";
 
+/** Whether a node serves no keys, as far as the answering node can tell. @param {Api["NodeStatus"]} node */
+export const isAway = (node) => isUnreachable(node) || node.joining || node.forgotten;
+
 /** @param {{name: string}[]} named */
 function list(named) {
   const names = named.map((it) => it.name).sort();
@@ -16,70 +19,103 @@ function list(named) {
   return names.slice(0, NAMES_MAX).join(", ") + rest;
 }
 
+/** @param {number} copies */
+const majority = (copies) => Math.floor(copies / 2) + 1;
+
 /** Scales a quorum among `n` copies to the copies that there are, as the nodes do. @type {(quorum: number, n: number, copies: number) => number} */
-const scaled = (quorum, n, copies) =>
-  quorum === Math.floor(n / 2) + 1 ? Math.floor(copies / 2) + 1 : Math.ceil((quorum * copies) / n);
+const scaled = (quorum, n, copies) => (quorum === majority(n) ? majority(copies) : Math.ceil((quorum * copies) / n));
 
 /**
- * Returns for which of a keyspace's keys these members of a datacenter cannot meet its default quorums.
- * @type {(keyspace: Api["Keyspace"], members: Api["NodeStatus"][]) => "all" | "some" | "none"}
+ * Counts the primaries that a key has in a datacenter, and the fewest and most of them that serve.
+ * @type {(holders: Api["NodeStatus"][], copies: Api["Copies"]) => {primaries: number, fewest: number, most: number}}
  */
-function keysWithoutQuorum({ settings }, members) {
-  if (!settings) return "none";
-  const { n, r, w, copies, quorums } = settings;
-  const wanted = copies.length ? (copies.find((it) => it.datacenter === members[0].datacenter)?.n ?? 0) : n;
-  const primaries = Math.min(wanted, members.length);
-  const needed = Math.max(scaled(r, n, primaries), scaled(w, n, primaries));
-  const down = members.filter(isUnreachable).length;
-  if (!primaries || !down) return "none";
-  if (members.length - down < needed) return "all";
-  return quorums === "strict" && primaries - down < needed ? "some" : "none";
+function primariesIn(holders, { datacenter, n }) {
+  const members = holders.filter((node) => node.datacenter === datacenter);
+  const [primaries, away] = [Math.min(n, members.length), members.filter(isAway)];
+  // A key's primaries are in as many zones as possible.
+  const [zones, zonesHit] = [members, away].map((nodes) => new Set(nodes.map((node) => node.zone)).size);
+  const fewest = Math.max(primaries - away.length, Math.min(primaries, zones) - zonesHit, 0);
+  return { primaries, fewest, most: Math.min(primaries, members.length - away.length) };
 }
 
-/** Whether a keyspace needs a majority of the copies of several datacenters together. @param {Api["Keyspace"]} keyspace */
-const spansDatacenters = ({ settings }) => settings?.policy === "atomic" && settings.copies.length > 1;
+/** What a keyspace can lack, the worst first. @satisfies {Record<string, (names: string, cause: string) => Alarm>} */
+const LOSSES = {
+  quorum: (names, cause) => ({
+    tone: "bad",
+    text: `Quorum lost: ${cause}, so reads or writes at the default quorums fail in ${names}.`,
+  }),
+  keys: (names, cause) => ({
+    tone: "bad",
+    text: `Some keys of ${names} may be unavailable: ${cause}. A key without a reachable replica can read as missing.`,
+  }),
+  someQuorums: (names, cause) => ({
+    tone: "warn",
+    text: `Some keys of ${names} may have lost their quorum: ${cause}.`,
+  }),
+  readQuorums: (names, cause) => ({
+    tone: "warn",
+    text: `Some keys of ${names} may have too few replicas left: ${cause}, so reads can miss writes, and scans and conditional writes can fail.`,
+  }),
+};
 
-/** Like `keysWithoutQuorum`, for such a keyspace and all members. @type {typeof keysWithoutQuorum} */
-function keysWithoutMajority({ settings }, members) {
-  let [total, fewest, most] = [0, 0, 0];
-  for (const { datacenter, n } of settings?.copies ?? []) {
-    const there = members.filter((node) => node.datacenter === datacenter);
-    const [primaries, down] = [Math.min(n, there.length), there.filter(isUnreachable).length];
-    total += primaries;
-    fewest += Math.max(primaries - down, 0);
-    most += Math.min(primaries, there.length - down);
-  }
-  if (most <= total / 2) return "all";
-  return fewest <= total / 2 ? "some" : "none";
+/**
+ * Returns the copies on which the answering node's requests depend.
+ * @type {(settings: Api["KeyspaceSettings"], datacenter: string) => Api["Copies"][]}
+ */
+function copiesUsed({ policy, copies, n }, datacenter) {
+  if (!copies.length) return [{ datacenter: "default", n }];
+  return policy === "atomic" ? copies : [copies.find((it) => it.datacenter === datacenter) ?? copies[0]];
+}
+
+/** @type {(settings: Api["KeyspaceSettings"], used: Api["Copies"][], holders: Api["NodeStatus"][]) => keyof typeof LOSSES | undefined} */
+function lossOf({ policy, quorums, n, r, w }, used, holders) {
+  const counts = used.map((copies) => primariesIn(holders, copies));
+  const [primaries, fewest, most] = /** @type {const} */ (["primaries", "fewest", "most"]).map((name) =>
+    counts.reduce((sum, it) => sum + it[name], 0),
+  );
+  if (!primaries) return undefined;
+  const [reads, writes] = [r, w].map((quorum) =>
+    policy === "atomic" ? majority(primaries) : scaled(quorum, n, primaries),
+  );
+  if (most < Math.max(reads, writes)) return "quorum";
+  // Fallback replicas make up a sloppy quorum, but they do not have the keys.
+  if (!fewest) return "keys";
+  if (policy === "atomic" || quorums === "strict") return fewest < Math.max(reads, writes) ? "someQuorums" : undefined;
+  return fewest < reads ? "readQuorums" : undefined;
 }
 
 /** @type {(status: Api["StatusReply"], keyspaces: Api["Keyspace"][]) => Alarm[]} */
-function lostQuorums(status, keyspaces) {
+function lostReplicas(status, keyspaces) {
   // A node that has joined holds no keys until a membership change adds it.
   const holders = status.nodes.filter((node) => node.share > 0);
-  const members = holders.filter((node) => node.datacenter === status.datacenter);
-  if (!members.length) return [];
-  /** @param {Api["Keyspace"]} it */
-  const affected = (it) => (spansDatacenters(it) ? keysWithoutMajority(it, holders) : keysWithoutQuorum(it, members));
-  const [all, some] = ["all", "some"].map((keys) => keyspaces.filter((it) => affected(it) === keys));
-  const needed = [...all, ...some].some(spansDatacenters) ? holders : members;
-  const cause = `${status.node} cannot reach ${list(needed.filter(isUnreachable))}`;
-  /** @type {Alarm[]} */
-  const alarms = [];
-  if (all.length) {
-    const text = `Quorum lost: ${cause}, so reads or writes at the default quorums fail in ${list(all)}.`;
-    alarms.push({ tone: "bad", text });
-  }
-  if (some.length) {
-    alarms.push({ tone: "warn", text: `Some keys of ${list(some)} may have lost their quorum: ${cause}.` });
-  }
-  return alarms;
+  const judged = keyspaces.flatMap(({ name, settings }) => {
+    if (!settings) return [];
+    const used = copiesUsed(settings, status.datacenter);
+    return [{ name, used, loss: lossOf(settings, used, holders) }];
+  });
+  return Object.entries(LOSSES).flatMap(([loss, alarm]) => {
+    const affected = judged.filter((it) => it.loss === loss);
+    const datacenters = new Set(affected.flatMap(({ used }) => used.map((it) => it.datacenter)));
+    const away = holders.filter((node) => datacenters.has(node.datacenter) && isAway(node));
+    return affected.length ? [alarm(list(affected), `${status.node} cannot reach ${list(away)}`)] : [];
+  });
+}
+
+/** @type {(status: Api["StatusReply"]) => Alarm[]} */
+function lostKeys({ node, metrics }) {
+  if (!metrics.some(({ name, value }) => name === "notices_range_lost" && value > 0)) return [];
+  const text =
+    `Keys may be lost: ${node} found no intact copy of some key ranges. ` +
+    "Its log event `keys_may_be_lost` names the keyspaces. Restore a backup, or write the keys again.";
+  return [{ tone: "bad", text }];
 }
 
 /** @type {(status: Api["StatusReply"]) => Alarm[]} */
 function lostMajority({ chain, nodes, node }) {
   const voters = chain?.voters ?? [];
-  const reachable = nodes.filter((it) => voters.includes(it.name) && !isUnreachable(it)).length;
+  // A voter with a new disk has no vote yet.
+  const voting = voters.filter((name) => !chain?.unlisted.includes(name));
+  const reachable = nodes.filter((it) => voting.includes(it.name) && !isUnreachable(it)).length;
   if (!voters.length || reachable > voters.length / 2) return [];
   const cause = `${node} reaches ${reachable} of ${voters.length} voters`;
   return [{ tone: "bad", text: `No majority: ${cause}, so keyspaces, users and members cannot be changed.` }];
@@ -98,7 +134,8 @@ function fullDisks({ nodes }) {
 
 /** @type {(status: Api["StatusReply"], keyspaces: Api["Keyspace"][]) => Alarm[]} */
 export const alarms = (status, keyspaces) => [
-  ...lostQuorums(status, keyspaces),
+  ...lostKeys(status),
+  ...lostReplicas(status, keyspaces),
   ...lostMajority(status),
   ...fullDisks(status),
 ];

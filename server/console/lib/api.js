@@ -2,8 +2,9 @@
 
 import { bytesOf, toHex } from "./bytes.js";
 import { dev } from "./dev.js";
-import { call, send } from "./http.js";
-/** @import { Key } from "./bytes.js" */
+import { call, isProblem, send } from "./http.js";
+/** @import { Attempts } from "./attempts.js" */
+/** @import { Key, Value } from "./bytes.js" */
 /** @import { Options } from "./http.js" */
 
 export const PAGE_ITEMS = 50;
@@ -18,7 +19,7 @@ function notePolicy(keyspace) {
   return keyspace;
 }
 
-/** Under `merganser dev`, each side of a partition stays usable, unless the keyspace is atomic. @param {string} name */
+/** Under `merganser dev`, each side of a partition stays readable, unless the keyspace is atomic. @param {string} name */
 const quorum = (name) => (dev?.partition && !atomic.has(name) ? "one" : undefined);
 
 /** @param {string} name */
@@ -33,6 +34,25 @@ const at = ({ keyspace, key, sort }, suffix, options) => [
   `${space(keyspace)}/keys/${encodeURIComponent(key)}${suffix}`,
   { ...options, query: { key_hex: true, sort_key: { hex: sort }, ...options?.query } },
 ];
+
+/** @type {(attempts: Attempts, method: string, path: string, options: Options) => Promise<Api["WriteReply"]>} */
+const write = (attempts, method, path, { headers, query, ...rest }) =>
+  attempts.send((id, msAgo) =>
+    call(method, path, {
+      ...rest,
+      headers: { ...headers, "idempotency-key": id },
+      query: { ...query, retry_of_ms_ago: msAgo },
+    }),
+  );
+/** Resolving and undoing take no age: the node looks for their first attempt itself. @type {(attempts: Attempts, path: string, options: Options) => Promise<Api["WriteReply"]>} */
+const settle = (attempts, path, options) =>
+  attempts.send((id) => call("POST", path, { ...options, headers: { "idempotency-key": id } }));
+
+/** @param {string} type */
+function typeHeader(type) {
+  if (/[^\t -~]/.test(type)) throw new Error("A content type can have only printable ASCII characters.");
+  return type;
+}
 
 /** @type {(options?: Options) => Promise<Api["WhoAmIReply"]>} */
 export const whoAmI = (options) => call("GET", "v1/whoami", options);
@@ -68,14 +88,25 @@ export const scan = (keyspace, query) =>
   call("GET", `${space(keyspace)}/scan`, { query: { ...query, read: query?.read ?? quorum(keyspace) } });
 /** @type {(key: Key, read?: string) => Promise<Api["GetReply"]>} */
 export const get = (key, read) => call("GET", ...at(key, "", { query: { json: true, read } }));
-/** @type {(key: Key, options: Options) => Promise<Api["WriteReply"]>} */
-export const put = (key, options) =>
-  call("PUT", ...at(key, "", { ...options, query: { write: quorum(key.keyspace), ...options.query } }));
+/** @param {Key} key */
+export const exists = (key) =>
+  send("GET", ...at(key, "", { query: { siblings: true } })).then(
+    () => true,
+    (error) => (isProblem(error, "key_not_found") ? false : Promise.reject(error)),
+  );
 /**
- * Puts an edit of `version` together with that base, and keeps its expiry.
- * @type {(key: Key, context: string, version: Api["KeyVersion"], value: BlobPart, type: string) => Promise<Api["WriteReply"]>}
+ * A value to put. Without `expires_at_ms`, it gets the keyspace's time to live. `base` is the value that was edited.
+ * @typedef {{bytes: Uint8Array<ArrayBuffer>, type: string, expires_at_ms?: number, base?: Value}} Put
  */
-export function putWithBase(key, context, version, value, type) {
+/** @type {(key: Key, attempts: Attempts, value: Put, options: Options) => Promise<Api["WriteReply"]>} */
+export function put(key, attempts, { bytes, type, expires_at_ms, base }, options) {
+  const [body, bodyType] = base ? withBase(bytes, typeHeader(type), base) : [bytes, typeHeader(type)];
+  const headers = { ...options.headers, "content-type": bodyType };
+  const query = { ...options.query, expires_at_ms, with_base: base && true };
+  return write(attempts, "PUT", ...at(key, "", { ...options, body, headers, query }));
+}
+/** Returns a body and its content type. @type {(value: BlobPart, type: string, base: Value) => [Blob, string]} */
+function withBase(value, type, base) {
   // `FormData` would give a content type to a value that has none.
   const boundary = toHex(crypto.getRandomValues(new Uint8Array(16)));
   const part = `--${boundary}\r\nContent-Disposition: form-data; name=`;
@@ -83,21 +114,24 @@ export function putWithBase(key, context, version, value, type) {
     `${part}"value"\r\nContent-Type: ${type}\r\n\r\n`,
     value,
     `\r\n${part}"base"\r\n\r\n`,
-    bytesOf(version.content ?? {}),
+    bytesOf(base),
     `\r\n--${boundary}--\r\n`,
   ]);
-  const headers = { "content-type": `multipart/form-data; boundary=${boundary}`, "merganser-context": context };
-  return put(key, { body, headers, query: { with_base: true, expires_at_ms: version.expires_at_ms } });
+  return [body, `multipart/form-data; boundary=${boundary}`];
 }
-/** @type {(key: Key, headers: Options["headers"]) => Promise<Api["WriteReply"]>} */
-export const remove = (key, headers) =>
-  call("DELETE", ...at(key, "", { headers, query: { write: quorum(key.keyspace) } }));
-/** @type {(key: Key, body: BodyInit) => Promise<Api["WriteReply"]>} */
-export const apply = (key, body) =>
-  call("POST", ...at(key, "/apply", { body, query: { write: quorum(key.keyspace) } }));
+/** @type {(key: Key, attempts: Attempts, options: Options) => Promise<Api["WriteReply"]>} */
+export const remove = (key, attempts, options) => write(attempts, "DELETE", ...at(key, "", options));
+/** Without a read quorum, a removal would leave what it did not see. @type {(key: Key, attempts: Attempts, body: BodyInit, isOneSided: boolean) => Promise<Api["WriteReply"]>} */
+export const apply = (key, attempts, body, isOneSided) =>
+  write(
+    attempts,
+    "POST",
+    ...at(key, "/apply", { body, query: isOneSided ? { write: "one" } : { require_read_quorum: true } }),
+  );
+/** `isPartial` says that it lacks writes that the plugin has not merged. @typedef {Value & {isPartial: boolean}} Answer */
 /**
  * Returns a key's value as its plugin presents it. A plugin whose whole value is binary may offer the query `?json`.
- * @type {(key: Key, read?: string) => Promise<import("./bytes.js").Value>}
+ * @type {(key: Key, read?: string) => Promise<Answer>}
  */
 export async function query(key, read = quorum(key.keyspace)) {
   const whole = await answer(key, read, "");
@@ -105,11 +139,14 @@ export async function query(key, read = quorum(key.keyspace)) {
   if (whole.value !== undefined && !whole.value.includes("\0")) return whole;
   return answer(key, read, "?json").catch(() => whole);
 }
-/** @type {(key: Key, read: string | undefined, path: string) => Promise<import("./bytes.js").Value>} */
+/** @type {(key: Key, read: string | undefined, path: string) => Promise<Answer>} */
 async function answer(key, read, path) {
   const response = await send("GET", ...at(key, "/query", { query: { read, path } }));
   const isText = response.headers.get("content-type")?.startsWith("text/");
-  return isText ? { value: await response.text() } : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) };
+  const value = isText
+    ? { value: await response.text() }
+    : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) };
+  return { ...value, isPartial: response.headers.has("merganser-unresolved") };
 }
 /** @type {(key: Key, signal: AbortSignal) => Promise<Response>} */
 export const watch = (key, signal) =>
@@ -120,15 +157,15 @@ export const conflicts = (keyspace, page) =>
   call("GET", `${space(keyspace)}/conflicts`, { query: { read: quorum(keyspace), page, limit: PAGE_ITEMS } });
 /** @type {(key: Key, dot?: Api["Dot"]) => Promise<Api["ExplainReply"]>} */
 export const explain = (key, dot) => call("GET", ...at(key, "/explain", whole(dot)));
-/** @type {(key: Key, json: object) => Promise<Api["WriteReply"]>} */
-export const resolve = (key, json) => call("POST", ...at(key, "/resolve", { json }));
+/** @type {(key: Key, attempts: Attempts, json: object) => Promise<Api["WriteReply"]>} */
+export const resolve = (key, attempts, json) => settle(attempts, ...at(key, "/resolve", { json }));
 /** @type {(keyspace: string, page: string) => Promise<Api["ConflictLogReply"]>} */
 export const log = (keyspace, page) =>
   call("GET", `${space(keyspace)}/conflicts/log`, { query: { page, limit: PAGE_ITEMS } });
 /** @type {(keyspace: string, id: string, dot?: Api["Dot"]) => Promise<Api["ConflictEntry"]>} */
 export const entry = (keyspace, id, dot) => call("GET", logged(keyspace, id), whole(dot));
-/** @type {(keyspace: string, id: string, json: object) => Promise<Api["WriteReply"]>} */
-export const undo = (keyspace, id, json) => call("POST", `${logged(keyspace, id)}/undo`, { json });
+/** @type {(keyspace: string, id: string, attempts: Attempts, json: object) => Promise<Api["WriteReply"]>} */
+export const undo = (keyspace, id, attempts, json) => settle(attempts, `${logged(keyspace, id)}/undo`, { json });
 /** @type {(keyspace: string, json: object, page: string) => Promise<Api["DryRunReply"]>} */
 export const dryRun = (keyspace, json, page) =>
   call("POST", `${space(keyspace)}/conflicts/dry-run`, { json: { ...json, page } });

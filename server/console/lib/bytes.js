@@ -17,6 +17,29 @@ export function fromHex(text) {
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
+/** Returns the text that these bytes encode, if they are valid UTF-8. @param {Uint8Array} bytes */
+export function textOf(bytes) {
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Prepares a text for a text area, which turns every line ending into a line feed. A text with one kind of ending gets
+ * that back on all lines. In any other, `mark`, which the text does not contain, stands for each carriage return.
+ * @type {(text: string) => {shown: string, mark?: string, restore: (edited: string) => string}}
+ */
+export function editable(text) {
+  const [ending = "\n", other] = new Set(text.match(/\r\n?|\n/g));
+  if (!other) return { shown: text.replaceAll(ending, "\n"), restore: (edited) => edited.replaceAll("\n", ending) };
+  const used = new Set(text);
+  let mark = "␍";
+  for (let code = 0xe000; used.has(mark); code++) mark = String.fromCodePoint(code);
+  return { shown: text.replaceAll("\r", mark), mark, restore: (edited) => edited.replaceAll(mark, "\r") };
+}
+
 const DUMP_LINE_BYTES = 16;
 
 /** Returns the lines of a hex dump: an offset, the bytes, and those that are printable as text. @param {string} hex */
@@ -52,11 +75,8 @@ export const visible = (text) =>
 /** @param {Key} key */
 export function keyName({ key, sort }) {
   const names = [key, sort].filter(Boolean).map((hex) => {
-    try {
-      return visible(new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(fromHex(hex)));
-    } catch {
-      return `0x${hex}`;
-    }
+    const text = textOf(fromHex(hex));
+    return text === undefined ? `0x${hex}` : visible(text);
   });
   return names.join(" › ");
 }

@@ -15,14 +15,27 @@ const TIMEOUT_MS = 60_000;
 /** Under `merganser dev`: the gateway's session key, and the selected node. */
 export const gateway = { key: "", node: "" };
 
+/** The node's message advises a lower quorum, which the console does not offer. @param {Api["NotEnoughReplicas"]} problem */
+const shortage = ({ needed, reachable, refilling }) =>
+  `Not enough replicas: ${needed} needed, ${reachable} reachable${refilling ? `, ${refilling} being rebuilt` : ""}`;
+
 export class Problem extends Error {
   /** @param {number} status @param {Partial<Api["Error"]>} body */
-  constructor(status, body) {
-    const detail = body.detail ?? `The request failed with status ${status}`;
-    super(body.effect === "unknown" ? `${detail}. It may still take effect.` : detail);
+  constructor(status, { detail = `The request failed with status ${status}`, effect, problem, not_enough_replicas }) {
+    const text = not_enough_replicas && !not_enough_replicas.of_voters ? shortage(not_enough_replicas) : detail;
+    super(effect === "unknown" ? `${text}. The request may still take effect.` : text);
     this.status = status;
-    this.problem = body.problem;
+    this.problem = problem;
+    this.isUncertain = effect === "unknown";
   }
+}
+
+/** Returns the effect of a request whose reply from the node is missing. @param {string} method */
+const effectOfLost = (method) => (method === "GET" ? "none" : "unknown");
+
+/** @type {(method: string) => never} */
+function lost(method) {
+  throw new Problem(0, { detail: "The server is not responding", effect: effectOfLost(method) });
 }
 
 /** @type {(error: unknown, ...names: string[]) => boolean} */
@@ -47,15 +60,16 @@ export async function send(method, path, { query = {}, headers, body, json, node
     body: json ? JSON.stringify(json) : body,
     signal: signal ?? AbortSignal.timeout(TIMEOUT_MS),
   });
-  const response = await fetch(request).catch(() => {
-    throw new Problem(0, { detail: "The server is not responding", effect: method === "GET" ? "none" : "unknown" });
-  });
-  if (response.status >= 400) throw new Problem(response.status, await response.json().catch(() => ({})));
-  return response;
+  const response = await fetch(request).catch(() => lost(method));
+  if (response.status < 400) return response;
+  // A proxy that fails does not say whether the node got the request.
+  const effect = response.status < 500 ? "none" : effectOfLost(method);
+  throw new Problem(response.status, { effect, ...(await response.json().catch(() => ({}))) });
 }
 
 /** @type {<T>(method: string, path: string, options?: Options) => Promise<T>} */
-export const call = async (method, path, options) => (await send(method, path, options)).json();
+export const call = async (method, path, options) =>
+  (await send(method, path, options)).json().catch(() => lost(method));
 
 /**
  * Yields the data of server-sent events. `EventSource` cannot send an access token.

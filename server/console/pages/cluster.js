@@ -1,6 +1,6 @@
 // The cluster: nodes and rings by datacenter, traffic, hints, repair and membership changes.
 
-import { alarms, isUnreachable } from "../lib/alarms.js";
+import { alarms, isAway, isUnreachable } from "../lib/alarms.js";
 import * as api from "../lib/api.js";
 import { datacentersOf } from "../lib/datacenters.js";
 import { askAll, command, dev, scope } from "../lib/dev.js";
@@ -83,7 +83,7 @@ const nodes = (status) => datacentersOf(status).map((name) => datacenter(status,
 
 /** @param {Api["StatusReply"]} status */
 async function notices(status) {
-  const keyspaces = status.nodes.some(isUnreachable) ? (await api.keyspaces()).keyspaces : [];
+  const keyspaces = status.nodes.some(isAway) ? (await api.keyspaces()).keyspaces : [];
   return alarms(status, keyspaces).map(({ tone, text }) => notice(tone, text));
 }
 
@@ -214,12 +214,14 @@ function moves({ members, transfer }) {
 
 /** @type {Page} */
 export async function cluster(_, signal) {
-  let status = await api.status();
+  let latest = api.status();
+  const status = await latest;
   const overview = async () => {
-    status = await api.status();
+    const status = await (latest = api.status());
     return [await notices(status), nodes(status)];
   };
-  const draws = [overview, charts, hints, repair, async () => [disks(status), moves(status)]];
+  const storage = () => latest.then((status) => [disks(status), moves(status)]);
+  const draws = [overview, charts, hints, repair, storage];
   const [members, load, hinted, repaired, rest] = await Promise.all(draws.map((draw) => live(PERIOD_MS, signal, draw)));
   const about = [`${status.cluster} · Merganser ${status.version}`, status.insecure && badge("no TLS", "warn")];
   const isUnfinalized = status.protocol > 0 && status.protocol < status.protocol_newest;

@@ -122,14 +122,14 @@ function undo(keyspace, entry, version, number) {
   keepLater.box.onchange = () => (force.box.checked = false);
   const hasExpired = version.expires_at_ms > 0 && version.expires_at_ms <= Date.now();
   const text = `Version ${number} replaces the answer on every replica.${hasExpired ? " It has expired, and comes back without an expiry." : ""}`;
-  dialog("Undo this resolution", [h("p", "", text), keepLater.view, force.view], "Undo", async () => {
+  dialog("Undo this resolution", [h("p", "", text), keepLater.view, force.view], "Undo", async (attempts) => {
     const request = {
       input: version.dots[0],
       force: force.box.checked,
       keep_later: keepLater.box.checked,
       ttl_ms: hasExpired ? 0 : undefined,
     };
-    await api.undo(keyspace, entry.id, request).catch((error) => {
+    await api.undo(keyspace, entry.id, attempts, request).catch((error) => {
       if (!isProblem(error, "changed")) throw error;
       force.view.hidden = false;
       keepLater.view.hidden = !entry.answer?.report;

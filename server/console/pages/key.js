@@ -5,18 +5,10 @@ import { keyName, sizeOf, toHex } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
 import { events, isProblem } from "../lib/http.js";
-import { go, reload, sleep } from "../lib/router.js";
+import { sleep } from "../lib/router.js";
 import { checkbox, dialog, field, input, valueEditor } from "../ui/forms.js";
-import { ANSWERS, discards, downloadButton, mergeView, provenance, wholeContent } from "../ui/merge.js";
-import {
-  hasConflicts,
-  isAtomic,
-  isLattice,
-  isReplicatedType,
-  policyBadge,
-  putOptions,
-  takesConditions,
-} from "../ui/policy.js";
+import { ANSWERS, downloadButton, mergeView, provenance, wholeContent } from "../ui/merge.js";
+import { hasConflicts, isAtomic, isLattice, isReplicatedType, policyBadge } from "../ui/policy.js";
 import { isTruncated, valueView } from "../ui/value.js";
 import {
   badge,
@@ -28,11 +20,13 @@ import {
   link,
   messageOf,
   muted,
+  notice,
   row,
   table,
   toast,
   toneOf,
 } from "../ui/widgets.js";
+import { conditionOf, finish, oneSide } from "../ui/writes.js";
 import { logTable } from "./conflicts.js";
 /** @import { Key } from "../lib/bytes.js" */
 /** @import { Child } from "../lib/dom.js" */
@@ -63,68 +57,110 @@ async function stateOf(key, policy) {
   return { ...(await api.explain(key)), versions, answer: undefined, context, revision, failed };
 }
 
-/** @type {(write: Promise<unknown>, done: string) => Promise<void>} */
-async function finish(write, done) {
-  await write.catch((error) => {
-    if (!isProblem(error, "changed")) throw error;
-    reload();
-    throw new Error("Nothing was written, because the key has changed meanwhile. Cancel to see its new state.");
-  });
-  toast(done);
-  reload();
+/** Returns the value with which an edit begins, and its name. @type {(key: Key, state: Api["ExplainReply"]) => Promise<[Api["Content"] | undefined, string]>} */
+async function startOf(key, { answer, versions }) {
+  if (answer?.content && !isTruncated(answer.content)) return [answer.content, "the answer"];
+  const index = versions.findLastIndex((it) => it.content);
+  return index < 0
+    ? [undefined, "nothing"]
+    : [await wholeContent(versions[index], rereader(key)), `version ${index + 1}`];
 }
 
-/** Reports a put, and opens its log entry if its merge may have lost a change. @type {(key: Key, reply: Api["WriteReply"]) => void} */
-function reportMerge({ keyspace }, { merge }) {
-  const discarded = discards(merge?.report);
-  if (discarded && !merge?.log_entry) toast(`Saved, but not logged. ${discarded}`, "bad");
-  else if (merge?.report?.discarded.length) toast("Saved, but the merge discarded a change.", "warn");
-  else toast(merge ? "Saved, and merged with other edits." : "Saved.");
-  if (merge?.log_entry) go("resolution", { keyspace, id: merge.log_entry });
-  else reload();
+/** Returns when the last of a key's values expires: 0 for never, and undefined if it has none. @param {Api["ExplainReply"]} state */
+function expiryOf({ versions }) {
+  const times = versions.filter((it) => it.content).map((it) => it.expires_at_ms);
+  return times.includes(0) ? 0 : times.length ? Math.max(...times) : undefined;
 }
 
-/** @type {(key: Key, state: Api["ExplainReply"], settings?: Api["KeyspaceSettings"]) => Promise<void>} */
-async function edit(key, state, settings) {
-  const [answer, version] = [state.answer?.content, state.versions.findLast((it) => it.content)];
-  const content = answer && !isTruncated(answer) ? answer : version && (await wholeContent(version, rereader(key)));
+/** @param {Api["Content"]} [content] */
+function valueFields(content) {
   const [editor, type] = [
     valueEditor("Value", content),
     input({ value: content?.content_type, placeholder: "optional" }),
   ];
-  const effect = isLattice(state.policy)
-    ? "The plugin merges this with the stored state."
-    : isConflict(state) && `This replaces all ${state.versions.length} versions.`;
-  dialog("Edit the value", [effect && muted(effect), editor.view, field("Content type", type)], "Save", async () => {
-    const body = await editor.bytes();
-    const isMerged = settings?.merge === "write" || (settings?.ancestors && !takesConditions(state.policy));
-    if (isMerged && version && !isConflict(state)) {
-      return reportMerge(key, await api.putWithBase(key, state.context, { ...version, content }, body, type.value));
-    }
-    // Unlike a put, a resolution keeps the value's time of expiry, and leaves siblings alone that wait for other writes.
-    const write =
-      version && (takesConditions(state.policy) || settings?.merge === "write")
-        ? api.resolve(key, { context: state.context, value_hex: toHex(body), content_type: type.value })
-        : api.put(key, { body, ...putOptions(state.policy, type.value, version && state.context) });
-    await finish(write, "Saved.");
+  return {
+    view: [editor.view, field("Content type", type)],
+    get: async () => ({ bytes: await editor.bytes(), type: type.value }),
+  };
+}
+
+/** Unlike a put, a resolution is logged. It keeps the expiry by itself. @type {(key: Key, state: Api["ExplainReply"]) => Promise<void>} */
+async function mergeByHand(key, state) {
+  const [content, start] = await startOf(key, state);
+  const fields = valueFields(content);
+  const effect = muted(`This starts from ${start}, and replaces all ${state.versions.length} versions.`);
+  dialog("Merge by hand", [effect, fields.view], "Save", async (attempts) => {
+    const { bytes, type } = await fields.get();
+    await finish(
+      key,
+      api.resolve(key, attempts, { context: state.context, value_hex: toHex(bytes), content_type: type }),
+      "Saved.",
+    );
   });
 }
 
-/** @param {Key} key */
-function apply(key) {
-  const editor = valueEditor("Operation");
-  dialog("Apply an operation", editor.view, "Apply", async () =>
-    finish(api.apply(key, await editor.bytes()), "Applied."),
+/** @type {(key: Key, state: Api["ExplainReply"], settings?: Api["KeyspaceSettings"]) => Promise<void>} */
+async function edit(key, state, settings) {
+  const [{ policy }, [content]] = [state, await startOf(key, state)];
+  const [fields, side] = [valueFields(content), oneSide(policy)];
+  const effect = isLattice(policy) && muted("The plugin merges this with the stored state.");
+  dialog("Edit the value", [effect, fields.view, side.view], "Save", async (attempts) => {
+    // A deleted key's context matters only to a write that does not check.
+    const context = !isLattice(policy) && (content || side.isChosen()) ? state.context : "";
+    const isMerged = content && settings?.merge === "write";
+    const base = settings?.ancestors && (isMerged || side.isChosen()) ? content : undefined;
+    const options =
+      isMerged && !side.isChosen()
+        ? { headers: { "merganser-context": context } }
+        : conditionOf(policy, context, side.isChosen());
+    await finish(
+      key,
+      api.put(key, attempts, { ...(await fields.get()), expires_at_ms: expiryOf(state), base }, options),
+      "Saved.",
+    );
+  });
+}
+
+/** @type {(key: Key, state: Api["ExplainReply"]) => void} */
+function apply(key, { policy }) {
+  const [editor, side] = [valueEditor("Operation"), oneSide(policy)];
+  dialog("Apply an operation", [editor.view, side.view], "Apply", async (attempts) =>
+    finish(key, api.apply(key, attempts, await editor.bytes(), side.isChosen()), "Applied."),
   );
 }
+
+/** @type {(key: Key, state: Api["ExplainReply"]) => void} */
+function remove(key, { policy, context }) {
+  const side = oneSide(policy);
+  dialog("Delete this key", [h("p", "key", keyName(key)), side.view], "Delete", (attempts) =>
+    finish(key, api.remove(key, attempts, conditionOf(policy, context, side.isChosen())), "Deleted.", true),
+  );
+}
+
+/** Returns the names of the replicas that gave no answer. @param {Api["ExplainReply"]} state */
+const silent = ({ replicas }) =>
+  replicas
+    .flatMap((it) => (it.error ? [it.node] : []))
+    .sort()
+    .join(", ");
+
+/** @param {import("../lib/api.js").Answer} answer */
+const answerView = (answer) => [
+  answer.isPartial &&
+    notice("warn", "This value is incomplete, because the plugin has not merged all writes of the key."),
+  valueView(answer),
+];
 
 /** @type {(key: Key, state: Awaited<ReturnType<typeof stateOf>>, takesOperations: boolean) => Promise<Child>} */
 async function contents(key, state, takesOperations) {
   const { versions, context, revision, failed } = state;
   if (failed) return card("Value", null, failure(failed));
+  if (!versions.length && !isAtomic(state.policy) && silent(state))
+    return card("Value", null, empty("No reachable replica has this key", `It may exist on ${silent(state)}.`));
   if (!versions.some((it) => it.content))
     return card("Value", null, empty(versions.length ? ANSWERS.deleted : ANSWERS.not_found, "Readers get no value."));
-  if (takesOperations) return card("Value", "as the plugin presents it", await api.query(key).then(valueView, failure));
+  if (takesOperations)
+    return card("Value", "as the plugin presents it", await api.query(key).then(answerView, failure));
   const [only] = versions;
   if (versions.length === 1 && only.content) {
     const footer = h(
@@ -137,12 +173,13 @@ async function contents(key, state, takesOperations) {
     return card("Value", provenance(only), valueView(only.content), footer);
   }
   /** @type {(version: Api["KeyVersion"], number: number) => void} */
-  const pick = ({ dots }, number) =>
+  const pick = ({ dots, content }, number) =>
     dialog(
       `Keep version ${number}`,
       h("p", "", `This discards ${count(versions.length - 1, "other version")}.`),
       "Keep",
-      () => finish(api.resolve(key, { context, pick: dots[0] }), `Kept version ${number}.`),
+      (attempts) =>
+        finish(key, api.resolve(key, attempts, { context, pick: dots[0] }), `Kept version ${number}.`, !content),
     );
   return mergeView({
     ...state,
@@ -208,28 +245,24 @@ export async function key(params, signal) {
   const [about, actions, body] = [h("span", "region"), h("div", "region"), h("div", "region")];
   const draw = async () => {
     const state = await stateOf(key, keyspace.settings?.policy);
-    const headers = { [takesConditions(state.policy) ? "if-match" : "merganser-context"]: state.context };
-    const remove = () =>
-      dialog("Delete this key", h("p", "key", keyName(key)), "Delete", () =>
-        finish(api.remove(key, headers), "Deleted."),
-      );
-    const none = empty(
-      "No resolutions",
-      keyspace.settings?.conflict_log_ms
-        ? state.log_note || "The log has no entry for this key."
-        : "The conflict log is off in the keyspace’s settings.",
-    );
+    const none = !keyspace.settings?.conflict_log_ms
+      ? empty("The conflict log is off", "Turn it on in the keyspace’s settings.")
+      : state.log_note
+        ? empty("Not known", state.log_note)
+        : empty("No resolutions", "The log has no entry for this key.");
     const history =
       hasConflicts(state.policy) && card("Past resolutions", null, logTable(key.keyspace, state.entries, none));
     fill(body, await contents(key, state, takesOperations), replicas(state), history);
     fill(about, policyBadge(keyspace), isConflict(state) && badge("open conflict", "warn"));
     fill(
       actions,
-      state.versions.some((it) => it.content) && button("Delete", remove),
+      state.versions.some((it) => it.content) && button("Delete", () => remove(key, state)),
       takesOperations
-        ? button("Apply an operation", () => apply(key), "primary")
+        ? button("Apply an operation", () => apply(key, state), "primary")
         : !state.failed &&
-            button(isConflict(state) ? "Merge by hand" : "Edit", () => edit(key, state, keyspace.settings), "primary"),
+            (isConflict(state)
+              ? button("Merge by hand", () => mergeByHand(key, state), "primary")
+              : button("Edit", () => edit(key, state, keyspace.settings), "primary")),
     );
   };
   await draw();

@@ -13,12 +13,12 @@ import {
   isAtomic,
   isReplicatedType,
   policyBadge,
-  putOptions,
+  isLattice,
   rollbackButton,
   settingsDialog,
 } from "../ui/policy.js";
 import { search } from "../ui/search.js";
-import { preview } from "../ui/value.js";
+import { answerPreview, preview } from "../ui/value.js";
 import {
   badge,
   button,
@@ -35,6 +35,7 @@ import {
   row,
   table,
 } from "../ui/widgets.js";
+import { conditionOf, finish, oneSide } from "../ui/writes.js";
 /** @import { Key } from "../lib/bytes.js" */
 /** @import { Child } from "../lib/dom.js" */
 /** @import { Page } from "../lib/router.js" */
@@ -109,18 +110,27 @@ async function newKey(keyspace) {
     input({ placeholder: "optional" }),
   ];
   const editor = valueEditor(takesOperations ? "Operation" : "Value");
+  const policy = keyspace.settings?.policy;
+  const side = oneSide(policy);
   const fields = [
     h("div", "columns", field("Key", name), field("Sort key", sort)),
     editor.view,
     !takesOperations && field("Content type", type),
+    side.view,
   ];
-  dialog("New key", fields, "Create", async () => {
-    const [key, body] = [keyOf(keyspace.name, { key: name.value, sort_key: sort.value }), await editor.bytes()];
-    const options = { body, ...putOptions(keyspace.settings?.policy, type.value) };
-    await (takesOperations ? api.apply(key, body) : api.put(key, options)).catch((error) => {
-      throw isProblem(error, "changed") ? new Error("This key already exists.") : error;
-    });
-    go("key", key);
+  dialog("New key", fields, "Create", async (attempts) => {
+    const [key, bytes] = [keyOf(keyspace.name, { key: name.value, sort_key: sort.value }), await editor.bytes()];
+    const exists = new Error("This key already exists.");
+    // A lattice takes no condition. A retry may find its own first attempt.
+    if (isLattice(policy) && !side.isChosen() && !attempts.isUncertain && (await api.exists(key))) throw exists;
+    const write = takesOperations
+      ? api.apply(key, attempts, bytes, side.isChosen())
+      : api.put(key, attempts, { bytes, type: type.value }, conditionOf(policy, "", side.isChosen()));
+    await finish(
+      key,
+      write.catch((error) => Promise.reject(isProblem(error, "changed") ? exists : error)),
+      "Created.",
+    );
   });
 }
 
@@ -141,7 +151,7 @@ async function keys(keyspace, params, signal) {
   const lazy = lazyCells(signal);
   // The stored state of a counter or set means nothing to a reader, so its plugin is asked for each key.
   const queried = (await isReplicatedType(keyspace))
-    ? (/** @type {Key} */ key) => lazy(async () => preview(await api.query(key, read)))
+    ? (/** @type {Key} */ key) => lazy(async () => answerPreview(await api.query(key, read)))
     : undefined;
   const isExact = find && match === "exact";
   if (!isExact && (find || prefix)) return search(name, params, signal, queried);

@@ -1,12 +1,13 @@
 // Under `merganser dev`: guides a visitor through a real network partition and the conflict that it causes.
 
 import * as api from "../lib/api.js";
-import { keyOf } from "../lib/bytes.js";
+import { Attempts } from "../lib/attempts.js";
+import { bytesOf, keyOf } from "../lib/bytes.js";
 import { command, dev } from "../lib/dev.js";
 import { fill, h } from "../lib/dom.js";
 import { Problem } from "../lib/http.js";
 import { go, sleep } from "../lib/router.js";
-import { field, form, textarea } from "../ui/forms.js";
+import { form, textField } from "../ui/forms.js";
 import { DAY_MS } from "../ui/policy.js";
 import { valueView } from "../ui/value.js";
 import { badge, button, card, empty, heading, toneOf } from "../ui/widgets.js";
@@ -28,7 +29,8 @@ const STEPS = [
   ["Write on both sides", "Both sides still take writes, with a quorum of one. Save these changes, or make your own."],
   ["Heal and merge", "The replicas now disagree. Reconnect them, and see what becomes of the two carts."],
 ];
-const JSON_TYPE = { "content-type": "application/json" };
+/** @param {string} value */
+const asJson = (value) => ({ bytes: bytesOf({ value }), type: "application/json" });
 
 /** @typedef {{person: string, node: string, text: string, isSaved: boolean}} Side */
 /** @typedef {{key: Key, context: string, sides: Side[], isCut: boolean}} Progress */
@@ -55,12 +57,8 @@ async function store() {
     );
   }
   const key = keyOf(KEYSPACE, { key: `cart-${Date.now() % 1_000_000}` });
-  const request = {
-    body: JSON.stringify(CART),
-    headers: { ...JSON_TYPE, "if-none-match": "*" },
-    query: { write: "all" },
-  };
-  const { context, acks } = await whenConnected(() => api.put(key, request));
+  const [attempts, options] = [new Attempts(), { headers: { "if-none-match": "*" }, query: { write: "all" } }];
+  const { context, acks } = await whenConnected(() => api.put(key, attempts, asJson(JSON.stringify(CART)), options));
   const nodes = acks?.replicas.toSorted() ?? [];
   const sides = EDITS.map(({ person, cart }, index) => ({
     person,
@@ -90,17 +88,18 @@ async function heal(key, signal) {
 /** @type {(progress: Progress, index: number, draw: () => void) => HTMLElement} */
 function sideView({ key, context, sides, isCut }, index, draw) {
   const [side, base] = [sides[index], { value: JSON.stringify(CART) }];
-  const editor = textarea(side.text, 7);
-  editor.oninput = () => (side.text = editor.value);
-  const save = async () => {
-    const headers = { ...JSON_TYPE, "merganser-context": context };
-    await api.put(key, { node: side.node, body: side.text, headers, query: { write: "one" } });
+  const editor = textField(`${side.person}’s change`, side.text, 7);
+  editor.area.oninput = () => (side.text = editor.get());
+  /** @param {Attempts} attempts */
+  const save = async (attempts) => {
+    const options = { node: side.node, headers: { "merganser-context": context }, query: { write: "one" } };
+    await api.put(key, attempts, asJson(side.text), options);
     side.isSaved = true;
     draw();
   };
   const body =
     isCut && !side.isSaved
-      ? h("div", "padded", form(field(`${side.person}’s change`, editor), `Save ${side.person}’s cart`, save))
+      ? h("div", "padded", form(editor.view, `Save ${side.person}’s cart`, save))
       : valueView(side.isSaved ? { value: side.text } : base, base);
   const view = card(`${side.person}, on node ${side.node}`, side.isSaved && badge("saved", "good"), body);
   view.classList.add("toned", toneOf(index + 2));

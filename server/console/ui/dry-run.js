@@ -4,7 +4,7 @@ import * as api from "../lib/api.js";
 import { keyName, keyOf } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { count, duration, number, size } from "../lib/format.js";
-import { field, select, textarea } from "./forms.js";
+import { field, select, textField } from "./forms.js";
 import { discards, inputButton } from "./merge.js";
 import { hasConflicts, kindOf, policyFor, settingsDialog } from "./policy.js";
 import { linesView } from "./value.js";
@@ -83,23 +83,22 @@ export function trial(plugin, keyspaces, signal) {
       ),
     );
 
-  const [report, config] = [h("div", "stack"), textarea("", 1)];
+  const [report, config] = [h("div", "stack"), textField("Plugin configuration", "", 1)];
   const choose = select(
     fitting.map((it) => [it.name]),
     sessionStorage.getItem("keyspace") ?? "",
     reset,
   );
   const chosen = () => fitting[choose.selectedIndex];
-  let unedited = "";
-  const edited = () => (config.value === unedited ? undefined : config.value);
+  const configNow = () => chosen().settings?.plugin_config ?? "";
+  const edited = () => (config.get() === configNow() ? undefined : config.get());
   function reset() {
     sessionStorage.setItem("keyspace", choose.value);
-    config.value = chosen().settings?.plugin_config ?? "";
-    unedited = config.value;
+    config.set(configNow());
     fill(report);
   }
   reset();
-  config.oninput = () => fill(report);
+  config.area.oninput = () => fill(report);
   const start = () =>
     run(choose.value, { plugin: plugin.hash, plugin_config: edited() }, report, signal).catch((error) =>
       fill(report, notice("bad", messageOf(error))),
@@ -108,7 +107,7 @@ export function trial(plugin, keyspaces, signal) {
     isResolver && button("Dry run", start, "primary"),
     button("Attach", () => settingsDialog(chosen(), { plugin, config: edited() })),
   );
-  const controls = h("div", "columns", field("Keyspace", choose), field("Plugin configuration", config), actions);
+  const controls = h("div", "columns", field("Keyspace", choose), config.view, actions);
   return card(
     title,
     isResolver && "A dry run uses real conflicts and changes nothing.",

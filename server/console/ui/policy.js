@@ -2,11 +2,10 @@
 
 import * as api from "../lib/api.js";
 import { copiesText, datacentersOf, parseCopies } from "../lib/datacenters.js";
-import { dev } from "../lib/dev.js";
 import { fill, h } from "../lib/dom.js";
 import { duration, shortHash } from "../lib/format.js";
 import { go, reload } from "../lib/router.js";
-import { checkbox, dialog, field, input, select, textarea } from "./forms.js";
+import { checkbox, dialog, field, input, select, textField } from "./forms.js";
 import { badge, button, link, toast } from "./widgets.js";
 
 export const DAY_MS = 86_400_000;
@@ -41,22 +40,6 @@ export const isAtomic = (policy = "") => policy === "atomic";
 
 /** Returns the kind of state that a policy stores. A keyspace cannot change it. */
 export const kindOf = (policy = "") => (hasConflicts(policy) ? "siblings" : policy.split(":")[0]);
-
-/**
- * Whether a write is made conditional. A condition reads a quorum, which one side of a partition lacks. An atomic
- * keyspace needs that quorum anyway, and a blind put there would replace a value unseen.
- */
-export const takesConditions = (policy = "") => isAtomic(policy) || (!isLattice(policy) && !dev?.partition);
-
-/** Returns the options of a put that replaces only what `context` covers. @type {(policy: string | undefined, type: string, context?: string) => import("../lib/http.js").Options} */
-export function putOptions(policy, type, context) {
-  const headers = { "content-type": type };
-  if (isLattice(policy)) return { headers };
-  if (context) return { headers: { ...headers, "merganser-context": context } };
-  return takesConditions(policy)
-    ? { headers: { ...headers, "if-none-match": "*" } }
-    : { headers, query: { blind: true } };
-}
 
 /** Whether a keyspace is written by operations and read by queries. @param {Api["Keyspace"]} keyspace */
 export const isReplicatedType = async ({ settings, plugin_hash }) =>
@@ -123,9 +106,13 @@ export async function settingsDialog(keyspace, attach) {
     attach ? policyFor(attach.plugin) : policyNow,
     adapt,
   );
-  const config = textarea(now?.plugin_config, 3);
-  const configNow = config.value;
-  config.value = attach?.config ?? configNow;
+  const configNow = now?.plugin_config ?? "";
+  const config = textField(
+    "Plugin configuration",
+    attach?.config ?? configNow,
+    3,
+    now?.plugin_config_hex ? "It is binary. Leave this empty to keep it." : "Optional.",
+  );
   const logNow = now?.conflict_log_ms ?? 0;
   const periods = [...new Set([0, DAY_MS, 7 * DAY_MS, 30 * DAY_MS, logNow])];
   const log = select(
@@ -138,11 +125,6 @@ export async function settingsDialog(keyspace, attach) {
   n.disabled = Boolean(keyspace);
   const [readField, writeField] = [field("Read quorum", r), field("Write quorum", w)];
   const [about, unlawful] = [h("span", ""), checkbox("Attach this plugin although it failed its law check")];
-  const configField = field(
-    "Plugin configuration",
-    config,
-    now?.plugin_config_hex ? "It is binary. Leave this empty to keep it." : "Optional.",
-  );
   const logField = field(
     "Conflict log",
     log,
@@ -169,7 +151,7 @@ export async function settingsDialog(keyspace, attach) {
 
   function adapt() {
     fill(about, choices.find((it) => it.policy === policy.value)?.about);
-    configField.hidden = !policy.value.includes(":");
+    config.view.hidden = !policy.value.includes(":");
     logField.hidden = !hasConflicts(policy.value);
     // A disabled field is not validated, so a number that was typed before cannot block the form.
     readField.hidden = writeField.hidden = r.disabled = w.disabled = isAtomic(policy.value);
@@ -185,7 +167,7 @@ export async function settingsDialog(keyspace, attach) {
     !keyspace && field("Name", name),
     field("Policy", policy, about),
     unlawful.view,
-    configField,
+    config.view,
     mergeField,
     logField,
     copies.view,
@@ -200,7 +182,7 @@ export async function settingsDialog(keyspace, attach) {
     async () => {
       const settings = {
         policy: changed(policy.value, policyNow),
-        plugin_config: changed(configField.hidden ? "" : config.value, configNow),
+        plugin_config: changed(config.view.hidden ? "" : config.get(), configNow),
         merge: mergeField.hidden ? undefined : changed(merge.value, mergeNow),
         // Merging at write starts a log unless it is turned off explicitly.
         conflict_log_ms: startsMerging() ? Number(log.value) : changed(logField.hidden ? 0 : Number(log.value), logNow),

@@ -54,9 +54,9 @@ function showDev() {
         [
           "The network is partitioned: ",
           h("strong", "", dev.partition),
-          ". Keys are read and written with a quorum of one, unless they are atomic.",
+          ". Keys are read from one replica, unless they are atomic.",
         ],
-        button("Heal", () => command("heal"), "small"),
+        button("Heal", () => command("heal").then(reload), "small"),
       ),
   );
 }

@@ -2,10 +2,14 @@
 
 import { keyName } from "../lib/bytes.js";
 import { fill, h, update } from "../lib/dom.js";
+import { time } from "../lib/format.js";
 import { isProblem } from "../lib/http.js";
 import { current, every, href, reload } from "../lib/router.js";
 /** @import { Key } from "../lib/bytes.js" */
 /** @import { Child } from "../lib/dom.js" */
+
+/** How long a periodic redraw may take before its region is marked as out of date. */
+const PATIENCE_MS = 5000;
 
 export const toasts = h("div", { class: "toasts", role: "status" });
 
@@ -142,12 +146,14 @@ export function pager(name, next) {
 }
 
 /**
- * Returns a region that is redrawn periodically, and that shows its own failures.
+ * Returns a region that is redrawn periodically, and that shows its own failures and delays.
  * @type {(ms: number, signal: AbortSignal, draw: () => Promise<Child>) => Promise<HTMLElement>}
  */
 export async function live(ms, signal, draw) {
   const region = h("div", "region");
   const redraw = async () => {
+    const text = `The node has not answered since ${time(Date.now())}, so this may be out of date.`;
+    const late = setTimeout(() => region.prepend(notice("warn stale", text)), PATIENCE_MS);
     try {
       update(region, await draw());
       return true;
@@ -155,6 +161,8 @@ export async function live(ms, signal, draw) {
       update(region, failure(error));
       // Each refusal adds a line to the audit log.
       return !isProblem(error, "missing_right");
+    } finally {
+      clearTimeout(late);
     }
   };
   if (await redraw()) void every(ms, signal, redraw);

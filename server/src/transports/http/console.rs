@@ -31,6 +31,7 @@ const FILES: &[(&str, &str)] = files![
     "index.html",
     "lib/alarms.js",
     "lib/api.js",
+    "lib/attempts.js",
     "lib/bytes.js",
     "lib/datacenters.js",
     "lib/dev.js",
@@ -63,6 +64,7 @@ const FILES: &[(&str, &str)] = files![
     "ui/shell.js",
     "ui/value.js",
     "ui/widgets.js",
+    "ui/writes.js",
 ];
 
 /// Returns the response to a request for a file of the web console, or `None` for any other request.

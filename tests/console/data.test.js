@@ -1,0 +1,348 @@
+// Checks that the console neither loses nor alters data, nor hides that data is unavailable.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, afterEach, test } from "node:test";
+import { ROOT, launch, visit } from "./browser.js";
+import { startCluster } from "./cluster.js";
+
+const ONE_SIDE = "Write to one replica, without checking for other writes";
+
+const [browser, cluster] = await Promise.all([launch(), startCluster("--insecure")]);
+after(() => Promise.all([browser.close(), cluster.stop()]));
+const { page, card, version, press, follow, field, sees, picture, assertClean } = await visit(browser, cluster.console);
+await sees("as a sees them");
+afterEach(() => assertClean());
+
+/** Sends a request as another client. @type {(path: string, init?: RequestInit) => Promise<Response>} */
+const request = (path, init) => fetch(`http://${cluster.node}/v1/keyspaces/${path}`, init);
+
+/** @type {(method: string, path: string, body?: BodyInit) => Promise<void>} */
+async function send(method, path, body) {
+  const response = await request(path, { method, body });
+  assert.ok(response.ok, await response.text());
+}
+
+/** @type {(name: string, settings: object) => Promise<void>} */
+const create = (name, settings) => send("PUT", name, JSON.stringify(settings));
+
+/** Replaces whatever a key holds. @type {(keyspace: string, key: string, value: BodyInit, query?: string) => Promise<void>} */
+async function put(keyspace, key, body, query = "") {
+  const path = `${keyspace}/keys/${key}`;
+  const context = (await request(path)).headers.get("merganser-context");
+  const headers = new Headers(context ? { "merganser-context": context } : { "if-none-match": "*" });
+  const response = await request(`${path}?${query}`, { method: "PUT", body, headers });
+  assert.ok(response.ok, await response.text());
+}
+
+/** @type {(keyspace: string, key: string) => Promise<string>} */
+const text = async (keyspace, key) => (await request(`${keyspace}/keys/${key}`)).text();
+
+/** @type {(keyspace: string, key: string) => Promise<string>} */
+const total = async (keyspace, key) => (await request(`${keyspace}/keys/${key}/query`)).text();
+
+/** @type {(keyspace: string, key: string) => Promise<string | null>} */
+const expiry = async (keyspace, key) =>
+  (await request(`${keyspace}/keys/${key}`)).headers.get("merganser-expires-at-ms");
+
+/** A node moves an expiry by the time that the put takes. @type {(keyspace: string, key: string, at: string | null) => Promise<void>} */
+async function assertExpiry(keyspace, key, at) {
+  const now = await expiry(keyspace, key);
+  assert.ok(at && Math.abs(Number(now) - Number(at)) < 60_000, `${keyspace} expires at ${now} instead of ${at}`);
+}
+
+/** Loads a page afresh. @type {(address: string, title: string) => Promise<void>} */
+async function show(address, title) {
+  await page.goto("about:blank");
+  await page.goto(new URL(`/console/#/${address}`, cluster.console).href);
+  await page.getByRole("heading", { name: title, exact: true, level: 1 }).waitFor();
+}
+
+/** @type {(keyspace: string, key: string) => Promise<void>} */
+const showKey = (keyspace, key) => show(`key?keyspace=${keyspace}&key=${Buffer.from(key).toString("hex")}`, key);
+
+/** Submits a dialog, and waits until it has succeeded. @param {string} label */
+async function submit(label) {
+  await press(label);
+  await page.locator("dialog").waitFor({ state: "detached" });
+}
+
+/** @param {string} value */
+async function beginEdit(value) {
+  await press("Edit");
+  await field("Value").fill(value);
+}
+
+/**
+ * Lets the page's next write arrive, and loses its reply in the network, at a proxy, or halfway.
+ * @param {"network" | "proxy" | "body"} where
+ */
+const loseReply = (where) =>
+  page.evaluate((where) => {
+    const real = fetch;
+    window.fetch = async (request) => {
+      const response = await real(request);
+      if (/** @type {Request} */ (request).method === "GET") return response;
+      window.fetch = real;
+      if (where === "network") throw new TypeError("Failed to fetch");
+      return where === "proxy" ? new Response("Bad Gateway", { status: 502 }) : new Response("{");
+    };
+  }, where);
+
+/** Submits a dialog, and loses the reply. @type {(label: string, where?: Parameters<typeof loseReply>[0]) => Promise<void>} */
+async function submitInVain(label, where = "network") {
+  await loseReply(where);
+  await press(label);
+  await sees("may still take effect");
+}
+
+await create("siblings", { policy: "siblings" });
+await create("lww", { policy: "lww" });
+await create("atomic", { policy: "atomic" });
+await create("docs", { policy: "json-merge" });
+await create("texts", { policy: "text-merge" });
+await create("hits", { policy: "pn-counter" });
+
+test("an operation whose reply was lost counts once, and the next one counts too", async () => {
+  await send("POST", "hits/keys/home/apply", "+5");
+  await showKey("hits", "home");
+  for (const [where, expected] of /** @type {const} */ ([
+    ["network", "15"],
+    ["proxy", "25"],
+    ["body", "35"],
+  ])) {
+    await press("Apply an operation");
+    await field("Operation").fill("+10");
+    await submitInVain("Apply", where);
+    assert.ok(await field("Operation").isDisabled());
+    await picture("uncertain-write");
+    const [resend] = await Promise.all([page.waitForRequest(/apply/), submit("Apply")]);
+    assert.match(resend.url(), /retry_of_ms_ago=[1-9]/);
+    assert.equal(await total("hits", "home"), expected);
+  }
+});
+
+test("an operation is not resent once its key may have forgotten it", async () => {
+  await send("POST", "hits/keys/late/apply", "+5");
+  await showKey("hits", "late");
+  await press("Apply an operation");
+  await field("Operation").fill("+10");
+  await submitInVain("Apply");
+  await page.evaluate(() => {
+    const later = Date.now() + 601_000;
+    Date.now = () => later;
+  });
+  await press("Apply");
+  await sees("too old to repeat safely");
+  await press("Cancel");
+  await sees("15", card("Value"));
+});
+
+test("a resent creation, edit, delete or resolution succeeds, and takes effect once", async () => {
+  for (const keyspace of ["siblings", "lww", "atomic", "docs"]) {
+    await show(`keyspace?keyspace=${keyspace}`, keyspace);
+    await press("New key");
+    await field("Key").fill("resent");
+    await field("Value").fill("[1]");
+    await submitInVain("Create");
+    await submit("Create");
+    await beginEdit("[1,2]");
+    await submitInVain("Save");
+    await submit("Save");
+    assert.equal(await text(keyspace, "resent"), "[1,2]", keyspace);
+    await press("Delete");
+    await submitInVain("Delete");
+    await submit("Delete");
+    await sees("Readers get no value");
+  }
+  assertClean(404);
+  for (const value of ["one", "two"]) await send("PUT", "siblings/keys/picked?blind", value);
+  await showKey("siblings", "picked");
+  await press("Keep this", version("one"));
+  await submitInVain("Keep");
+  await put("siblings", "picked", "later");
+  await submit("Keep");
+  assert.equal(await text("siblings", "picked"), "later");
+});
+
+test("a refused resend does not claim that nothing was written", async () => {
+  await put("lww", "refused", "first");
+  await showKey("lww", "refused");
+  await beginEdit("mine");
+  await submitInVain("Save");
+  const json = { problem: "changed", effect: "none", detail: "the key has changed" };
+  await page.route(/retry_of_ms_ago/, (route) => route.fulfill({ status: 412, json }), { times: 1 });
+  await press("Save");
+  await sees("The first attempt may have taken effect");
+  await press("Cancel");
+  await sees("mine", card("Value"));
+  assertClean(412);
+});
+
+test("an edit keeps the bytes and line endings that the user did not touch", async () => {
+  const stored = async () => Buffer.from(await (await request("lww/keys/bytes")).arrayBuffer()).toString("hex");
+  /** @type {(hex: string, change: () => Promise<unknown>, expected: string) => Promise<void>} */
+  const check = async (hex, change, expected) => {
+    await put("lww", "bytes", Buffer.from(hex, "hex"));
+    await showKey("lww", "bytes");
+    await press("Edit");
+    await change();
+    await submit("Save");
+    assert.equal(await stored(), expected);
+  };
+  const hexOf = (text = "") => Buffer.from(text).toString("hex");
+  const append = async (text = "") => {
+    await field("Value").press("Control+End");
+    await field("Value").pressSequentially(text);
+  };
+  const refused = async () => {
+    await field("Edit as").selectOption("Text");
+    await sees("not UTF-8").then(() => picture("not-text"));
+  };
+  await check("ff4142", refused, "ff4142");
+  await check("efbbbf000d0a410a", () => field("Edit as").selectOption("Text"), "efbbbf000d0a410a");
+  await check(hexOf("cafe"), () => field("Edit as").selectOption("Hexadecimal"), hexOf("cafe"));
+  await check(
+    hexOf("\na\r\nb\nc\rd"),
+    () => append("!").then(() => picture("mixed-endings")),
+    hexOf("\na\r\nb\nc\rd!"),
+  );
+  await check(hexOf("a\r\nb"), () => append("\nc"), hexOf("a\r\nb\r\nc"));
+
+  await create("configured", { policy: "json-merge", plugin_config: "{\r\n\n}" });
+  await show("keyspace?keyspace=configured", "configured");
+  await press("Settings");
+  await field("Plugin configuration").press("Control+End");
+  await field("Plugin configuration").press("Space");
+  await submit("Save");
+  assert.equal((await (await request("configured")).json()).settings.plugin_config, "{\r\n\n} ");
+});
+
+test("an edit of a lattice keeps its expiry", async () => {
+  const body = readFileSync(join(ROOT, "fuzz/corpus/admission/lattice"));
+  assert.ok((await fetch(`http://${cluster.node}/v1/plugins?name=plain`, { method: "POST", body })).ok);
+  await create("lattice", { policy: "plain", allow_unlawful_plugin: true });
+  await send("PUT", "lattice/keys/k?ttl_ms=3600000", "a");
+  const at = await expiry("lattice", "k");
+  await showKey("lattice", "k");
+  await beginEdit("b");
+  await submit("Save");
+  await assertExpiry("lattice", "k", at);
+});
+
+test("an edit that leaves a conflict, and a delete that leaves a value, say so", async () => {
+  await put("texts", "overlap", "one\n");
+  await showKey("texts", "overlap");
+  await beginEdit("mine\n");
+  await put("texts", "overlap", "theirs\n");
+  await submit("Save");
+  await sees("the key has an open conflict of 2 versions", page.locator(".toast.warn"));
+  await version("theirs").waitFor();
+  await picture("unresolved-edit");
+
+  await send("POST", "hits/keys/kept/apply", "+10");
+  await showKey("hits", "kept");
+  await press("Delete");
+  await send("POST", "hits/keys/kept/apply", "+1");
+  await submit("Delete");
+  await sees("The key still has a value", page.locator(".toast.warn"));
+});
+
+test("a replicated type's value is marked if it lacks writes", async () => {
+  await send("POST", "hits/keys/partial/apply", "+1");
+  const headers = { "content-type": "text/plain", "merganser-unresolved": "true" };
+  await page.route(/\/query/, (route) => route.fulfill({ headers, body: "1" }));
+  await showKey("hits", "partial");
+  await sees("This value is incomplete", card("Value"));
+  await follow("hits");
+  await sees("incomplete", card("Keys"));
+  await page.unroute(/\/query/);
+});
+
+test("during a partition, writes keep their conditions and expiries", async (t) => {
+  const values = { lww: "first", siblings: "first", docs: "[1]" };
+  for (const [keyspace, value] of Object.entries(values)) await put(keyspace, "cut", value, "ttl_ms=3600000&write=all");
+  await send("POST", "hits/keys/cut/apply?write=all", "+5");
+  cluster.run("dev", "cut", "c");
+  t.after(() => cluster.run("dev", "heal"));
+  await show("cluster", "Cluster");
+  await sees("unreachable", card("Nodes"));
+
+  for (const keyspace of ["lww", "siblings", "hits"]) {
+    await show(`keyspace?keyspace=${keyspace}`, keyspace);
+    await press("New key");
+    await field("Key").fill("cut");
+    await field(keyspace === "hits" ? "Operation" : "Value").fill("+1");
+    await press("Create");
+    await sees("This key already exists.");
+  }
+  assert.equal(await total("hits", "cut"), "5");
+  for (const keyspace of ["lww", "siblings"]) {
+    const at = await expiry(keyspace, "cut");
+    await showKey(keyspace, "cut");
+    for (const [open, label] of [
+      ["Edit", "Save"],
+      ["Delete", "Delete"],
+    ]) {
+      await press(open);
+      await put(keyspace, "cut", `before ${open}`, `expires_at_ms=${at}`);
+      await press(label);
+      await sees("Nothing was written");
+      await press("Cancel");
+      await sees(`before ${open}`, card("Value"));
+    }
+  }
+  assertClean(412);
+
+  for (const keyspace of Object.keys(values)) {
+    const at = await expiry(keyspace, "cut");
+    await showKey(keyspace, "cut");
+    await beginEdit("[2]");
+    await submit("Save");
+    assert.equal(await text(keyspace, "cut"), "[2]");
+    await assertExpiry(keyspace, "cut", at);
+
+    await page.getByLabel("Via node").selectOption("c");
+    await sees("no answer", card("Replicas").getByRole("row", { name: /^a / }));
+    await beginEdit("[3]");
+    await press("Save");
+    await sees("Not enough replicas: 2 needed, 1 reachable").then(() => picture("isolated-edit"));
+    await field(ONE_SIDE).check();
+    await submit("Save");
+    await sees(/^ *3$/, card("Value"));
+    await sees("expires", card("Value"));
+  }
+  assertClean(503);
+
+  await put("lww", "unseen", "v");
+  await showKey("lww", "unseen");
+  await page.getByLabel("Via node").selectOption("c");
+  await sees("It may exist on a, b.", card("Value"));
+});
+
+test("a page whose node hangs says that it is out of date", async (t) => {
+  await show("cluster", "Cluster");
+  await page.route(/\/v1\/cluster\?/, () => {});
+  t.after(() => page.unroute(/\/v1\/cluster\?/));
+  for (const name of ["Nodes", "Disks"]) {
+    await sees("may be out of date", page.locator("main > .region", { has: page.getByRole("region", { name }) }));
+  }
+  await picture("out-of-date");
+});
+
+test("keys whose only replica is down raise an alarm, and are not called missing", async () => {
+  await create("single", { n: 1 });
+  const keys = Array.from({ length: 40 }, (_, index) => `k${index}`);
+  for (const key of keys) await put("single", key, "v");
+  const states = await Promise.all(keys.map(async (key) => (await request(`single/keys/${key}/explain`)).json()));
+  const key = keys[states.findIndex(({ replicas }) => replicas[0].node === "c")];
+  await show("cluster", "Cluster");
+  await press("Kill c");
+  await sees("Some keys of single may be unavailable: a cannot reach c").then(() => picture("unavailable-keys"));
+  await page.goto(
+    new URL(`/console/#/key?keyspace=single&key=${Buffer.from(key).toString("hex")}`, cluster.console).href,
+  );
+  await sees("Not enough replicas: 1 needed, 0 reachable").then(() => picture("unavailable-key"));
+  assertClean(502, 503);
+});
