@@ -11113,6 +11113,10 @@ pub struct DescribeBackupReply {
     /// Of the replies of several nodes, the one with the highest version is the most recent.
     #[prost(uint64, tag = "2")]
     pub metadata_version: u64,
+    /// The `NodeStatus.disk` of each member that this node has heard from. They tell clusters of the same name apart.
+    /// Since release 0.1.5.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub disks: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribedKeyspace {
@@ -11244,8 +11248,7 @@ pub struct RecordBackupRequest {
     /// The keyspaces that it holds. The caller must have the right to read them.
     #[prost(string, repeated, tag = "2")]
     pub keyspaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The backup does not stand for the whole cluster, so it is noted only in the audit log. The same goes for a
-    /// caller that may not read every keyspace.
+    /// The backup is noted only in the audit log, and not in the metrics.
     #[prost(bool, tag = "3")]
     pub partial: bool,
 }

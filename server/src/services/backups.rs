@@ -256,6 +256,7 @@ impl Backups for BackupsService {
         Ok(Response::new(v1::DescribeBackupReply {
             keyspaces,
             metadata_version: snapshot.metadata_log.head.version,
+            disks: snapshot.members.iter().filter_map(|member| Some(member.disk?.0)).collect(),
         }))
     }
 

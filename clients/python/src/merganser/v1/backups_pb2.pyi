@@ -14,12 +14,14 @@ class DescribeBackupRequest(_message.Message):
     def __init__(self, keyspace: _Optional[str] = ...) -> None: ...
 
 class DescribeBackupReply(_message.Message):
-    __slots__ = ("keyspaces", "metadata_version")
+    __slots__ = ("keyspaces", "metadata_version", "disks")
     KEYSPACES_FIELD_NUMBER: _ClassVar[int]
     METADATA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    DISKS_FIELD_NUMBER: _ClassVar[int]
     keyspaces: _containers.RepeatedCompositeFieldContainer[DescribedKeyspace]
     metadata_version: int
-    def __init__(self, keyspaces: _Optional[_Iterable[_Union[DescribedKeyspace, _Mapping]]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
+    disks: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, keyspaces: _Optional[_Iterable[_Union[DescribedKeyspace, _Mapping]]] = ..., metadata_version: _Optional[int] = ..., disks: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class DescribedKeyspace(_message.Message):
     __slots__ = ("keyspace", "id", "restored_from")
