@@ -84,8 +84,11 @@ async fn batch_answers_while_its_input_is_idle(cluster: &LocalCluster) {
     let context = ask(json!({ "op": "get", "key": "idle" })).await["context"].take();
     ask(json!({ "op": "put", "key": "idle", "value": { "a": 1 }, "context": context })).await;
     assert_eq!(ask(json!({ "op": "get", "key": "idle" })).await["value"]["data"], r#"{"a":1}"#);
+    let refused = ask(json!({ "op": "put", "key": "idle", "value": {} })).await;
+    assert_eq!(refused["error"], "context_required");
+    assert_eq!(ask(json!({ "op": "get", "key": "idle" })).await["value"]["data"], r#"{"a":1}"#);
     drop(input);
-    assert_exits(&batch.wait_with_output().await.unwrap(), 0, "3 lines succeeded, 0 failed");
+    assert_exits(&batch.wait_with_output().await.unwrap(), 1, "4 lines succeeded, 1 failed");
 }
 
 async fn batch_outlives_its_reader_and_bad_lines(cluster: &LocalCluster) {
@@ -93,7 +96,10 @@ async fn batch_outlives_its_reader_and_bad_lines(cluster: &LocalCluster) {
     let path = directory.path().join("lines");
     let batch = ["batch", "k", "--file", path.to_str().unwrap()];
     let put = |number| {
-        format!("{}\n", json!({ "op": "put", "key": "p", "sort": format!("{number}"), "value": "v" }))
+        format!(
+            "{}\n",
+            json!({ "op": "put", "key": "p", "sort": format!("{number}"), "value": "v", "blind": true })
+        )
     };
     fs::write(&path, (0..1_200).map(put).collect::<String>()).unwrap();
     assert_exits(&run_into(cluster, &batch, closed()).await, 0, "1200 lines succeeded");
@@ -105,7 +111,7 @@ async fn batch_outlives_its_reader_and_bad_lines(cluster: &LocalCluster) {
     }
 
     let lines: [&[u8]; 4] = [
-        b"\xef\xbb\xbf{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\"}",
+        b"\xef\xbb\xbf{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\",\"blind\":true}",
         b"",
         b"{\"op\":\"put\",\"key\":\"a\",\"value\":\"caf\xe9\"}",
         b"{\"op\":\"get\",\"key\":\"a\"}",

@@ -30,7 +30,7 @@ async fn a_partition_is_read_in_order_while_a_node_is_away() {
     let mut text_of_lines = String::new();
     for number in (0..ORDERS).rev() {
         let value = format!("order {number} {}", "x".repeat(number % 900));
-        let line = serde_json::json!({ "op": "put", "key": "ada", "sort": sort(number), "value": value });
+        let line = serde_json::json!({ "op": "put", "key": "ada", "sort": sort(number), "value": value, "blind": true });
         writeln!(text_of_lines, "{line}").unwrap();
     }
     std::fs::write(&lines, text_of_lines).unwrap();

@@ -2,7 +2,7 @@
 //! the same order.
 //!
 //! ```text
-//!   {"op":"put","key":"ada","value":"3 apples"}            no context: a blind write
+//!   {"op":"put","key":"ada","value":"3 apples","blind":true}
 //!   {"op":"get","key":"orders","sort":"2026-11-30"}
 //!   {"op":"del","key":"ada","context":"0201…"}             the context that a get or a put returned
 //! ```
@@ -34,14 +34,15 @@ const LINE_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
 
 #[derive(Debug, Args)]
 #[command(after_help = r#"The input is one JSON object per line, such as
-  {"op":"put","key":"ada","value":"3 apples"}
+  {"op":"put","key":"ada","value":"3 apples","blind":true}
   {"op":"get","key":"orders","sort":"2026-11-30"}
   {"op":"del","key":"ada","context":"0201…"}
   {"op":"apply","key":"cart","value":{"add":"milk"}}
 Use key_hex, sort_hex and value_hex for bytes that are not text. A value that
-is not a string is sent as the JSON that you wrote. A put without a context is
-blind. With a context, "base" or "base_hex" may hold the value that was read,
-for a three-way merge.
+is not a string is sent as the JSON that you wrote. A put or del needs the
+"context" of an earlier outcome, or "blind":true, which is like --blind. With a
+context, "base" or "base_hex" may hold the value that was read, for a three-way
+merge.
 
 Lines for the same key take effect in order, except that consecutive applies
 are sent together. A line that fails does not stop the others: its outcome has
@@ -74,7 +75,11 @@ impl Summary {
         self.last_line = line;
         self.done += u64::from(outcome.is_ok());
         outcome.unwrap_or_else(|error| {
-            let told = failure::describe(&error.into());
+            let lacks_context = matches!(error, Error::ContextRequired);
+            let mut told = failure::describe(&error.into());
+            if lacks_context {
+                told.message += r#"; add the "context" of an earlier get, or "blind":true"#;
+            }
             self.failed += 1;
             self.uncertain += u64::from(told.exit == Exit::Uncertain);
             self.first_failure.get_or_insert_with(|| format!("line {line}: {}", told.message));
@@ -199,7 +204,7 @@ mod tests {
         let lines = ["put a", "put a", "get a", "get a", "put b", "apply c", "apply c", "get c", "del a"];
         let requests = lines.map(|line| {
             let (op, key) = line.split_once(' ').unwrap();
-            request::parse(&json!({ "op": op, "key": key, "value": "" }).to_string()).unwrap()
+            request::parse(&json!({ "op": op, "key": key, "value": "", "context": "" }).to_string()).unwrap()
         });
         let rounds = rounds(requests.into_iter().enumerate().collect());
         let positions: Vec<Vec<usize>> =

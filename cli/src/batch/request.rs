@@ -25,6 +25,8 @@ struct Line {
     value: Option<Value>,
     value_hex: Option<String>,
     context: Option<String>,
+    #[serde(default)]
+    blind: bool,
     base: Option<String>,
     base_hex: Option<String>,
 }
@@ -61,6 +63,9 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
     let whole = decode_key((line.key, line.key_hex), (line.sort, line.sort_hex))?;
     let context = line.context.map(|digits| decode("context", (None, Some(digits)))).transpose()?;
     let mut context = context.map(Context::from_bytes);
+    if line.blind && (context.is_some() || matches!(op, Op::Get | Op::Apply)) {
+        return Err(invalid("blind", "only a `put` or `del` without a context can be blind"));
+    }
     if line.base.is_some() || line.base_hex.is_some() {
         let Some(given) = context.filter(|_| op == Op::Put) else {
             return Err(invalid("base", "only a `put` with a context takes one"));
@@ -83,13 +88,18 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
         (Op::Get, None) => Call::Get,
         (Op::Get, Some(context)) => Call::GetAfter(context),
         (Op::Put, Some(context)) => Call::Write(Write::Put { key, value: value()?, context }),
-        (Op::Put, None) => Call::Write(Write::PutBlind { key, value: value()? }),
+        (Op::Put, None) if line.blind || context.is_some() => {
+            Call::Write(Write::PutBlind { key, value: value()? })
+        }
+        // Only a replicated type accepts this, because it merges the value and so needs no context.
+        (Op::Put, None) => Call::Write(Write::Join { key, value: value()? }),
         (Op::Apply, Some(context)) => Call::ApplyAfter(value()?, context),
         (Op::Apply, None) => Call::Write(Write::Apply { key, op: value()? }),
         // A blind delete would remove what that get did not see.
         (Op::Del, _) => Call::Write(match context {
             Some(context) => Write::Delete { key, context },
-            None => Write::DeleteBlind { key },
+            None if line.blind => Write::DeleteBlind { key },
+            None => return Err(Error::ContextRequired),
         }),
     };
     Ok(Request { op, key: whole, call })
@@ -124,7 +134,9 @@ mod tests {
         for (line, expected) in [
             (r#"{"op":"get","key":"a"}"#, "call: Get }"),
             (r#"{"op":"get","key":"a","context":"01"}"#, "GetAfter"),
-            (r#"{"op":"PUT","key":"a","value":"b"}"#, "PutBlind"),
+            (r#"{"op":"PUT","key":"a","value":"b"}"#, "Join"),
+            (r#"{"op":"put","key":"a","value":"b","blind":true}"#, "PutBlind"),
+            (r#"{"op":"del","key":"a","blind":true}"#, "DeleteBlind"),
             (r#"{"op":"put","key":"a","value":"b","context":""}"#, "PutBlind"),
             (r#"{"op":"put","key_hex":"ff","value_hex":"00","context":"01"}"#, "Put {"),
             (r#"{"op":"del","key":"a","sort":"b","context":"01"}"#, "Delete {"),
@@ -140,6 +152,9 @@ mod tests {
             r#"["get","a",null,null,null,null,null,null]"#,
             r#"{"op":"get"}"#,
             r#"{"op":"put","key":"a","value":"b","base":"c"}"#,
+            r#"{"op":"del","key":"a"}"#,
+            r#"{"op":"put","key":"a","value":"b","context":"01","blind":true}"#,
+            r#"{"op":"apply","key":"a","value":"+1","blind":true}"#,
             r#"{"op":"fly","key":"a"}"#,
             r#"{"op":"get","key":"a","key_hex":"61"}"#,
             r#"{"op":"get","key_hex":"6"}"#,
