@@ -78,10 +78,9 @@ pub(crate) async fn get(args: GetArgs, global: &Global, output: Output) -> Resul
         return pick(&entry, number, output);
     }
     let exit = match (entry.state(), entry.value(), args.siblings) {
-        (State::Found, _, true) | (State::Found, Ok(_), false) => Exit::Ok,
-        (State::Found, Err(_), false) => Exit::Siblings,
-        (State::NotFound | State::Deleted, _, true) if !entry.siblings().is_empty() => Exit::Ok,
-        (State::NotFound | State::Deleted, _, _) => Exit::NotFound,
+        (_, _, true) if !entry.siblings().is_empty() => Exit::Ok,
+        (State::Found, Err(_), _) => Exit::Siblings,
+        (state, ..) => exit_of(state, entry.resolution()),
     };
     if output.json {
         output.result(String::new, || entry_json(&entry))?;
@@ -159,5 +158,27 @@ pub(crate) async fn query(args: QueryArgs, global: &Global, output: Output) -> R
     } else {
         output.note("not found");
     }
-    Ok(if answer.state == State::Found { Exit::Ok } else { Exit::NotFound })
+    Ok(exit_of(answer.state, &answer.resolution))
+}
+
+/// An unresolved replicated type has a value, but one that lacks operands.
+fn exit_of(state: State, resolution: &Resolution) -> Exit {
+    match (state, resolution) {
+        (_, Resolution::Unresolved { .. }) => Exit::Siblings,
+        (State::Found, _) => Exit::Ok,
+        (State::NotFound | State::Deleted, _) => Exit::NotFound,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_lacks_operands_is_no_success() {
+        let unresolved = Resolution::Unresolved { reason: "an operand is quarantined".into() };
+        assert_eq!(exit_of(State::Found, &unresolved), Exit::Siblings);
+        assert_eq!(exit_of(State::Found, &Resolution::NoneNeeded), Exit::Ok);
+        assert_eq!(exit_of(State::Deleted, &Resolution::NoneNeeded), Exit::NotFound);
+    }
 }
