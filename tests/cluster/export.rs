@@ -56,11 +56,26 @@ async fn a_table_comes_back(cluster: &LocalCluster, client: &Client, directory: 
     ensure_keyspace(&client.admin(), "table", "siblings").await.unwrap();
     let table = "\u{feff}name,id,change\r\n\"Zoë, \"\"Z\"\"\",007,-1.50\r\n";
     let paths = ["in.csv", "out.csv", "out.csv.gz"].map(|name| directory.join(name));
-    let [input, tree, compressed] = paths.each_ref().map(|path| path.to_str().unwrap());
+    let [input, output, compressed] = paths.each_ref().map(|path| path.to_str().unwrap());
     fs::write(input, table).unwrap();
     import(cluster, input, &["table", "--key", "id"], 0).await;
-    assert_exits(&run(cluster, &["export", tree, "--keyspace", "table"]).await, 0, "--format csv");
-    assert!(Path::new(tree).join("007").is_file());
+    text(&run(cluster, &["export", output, "--keyspace", "table"]).await);
+    assert_eq!(fs::read_to_string(output).unwrap(), table);
+    let tree = directory.join("typed");
+    let typed = run(cluster, &["export", tree.to_str().unwrap(), "--keyspace", "table"]).await;
+    assert_exits(&typed, 1, "content type");
+
+    ensure_keyspace(&client.admin(), "carts", "siblings").await.unwrap();
+    client.keyspace("carts").put_blind("ada", r#"{"tea":1}"#).await.unwrap();
+    for (flags, expected) in [
+        (&["csv", "--no-bom"][..], "_key,tea\r\nada,1\r\n"),
+        (&["ndjson"], "{\"_key\":\"ada\",\"tea\":1}\n"),
+        (&["ndjson", "--no-keys"], "{\"tea\":1}\n"),
+    ] {
+        let exported =
+            run(cluster, &[&["export", "-", "--keyspace", "carts", "--format"], flags].concat()).await;
+        assert_eq!(String::from_utf8_lossy(&exported.stdout), expected);
+    }
 
     for (key, value) in [("text", "not JSON"), ("both", "1"), ("both", "2")] {
         client.keyspace("table").put_blind(key, value).await.unwrap();
@@ -68,7 +83,7 @@ async fn a_table_comes_back(cluster: &LocalCluster, client: &Client, directory: 
     let exported = run(cluster, &["export", "-", "--keyspace", "table", "--format", "csv"]).await;
     assert_exits(&exported, 1, "2 failed");
     assert_eq!(exported.stdout, table.as_bytes());
-    run(cluster, &["export", compressed, "--keyspace", "table", "--format", "csv"]).await;
+    run(cluster, &["export", compressed, "--keyspace", "table"]).await;
     let decoder = flate2::read::GzDecoder::new(fs::File::open(compressed).unwrap());
     assert_eq!(std::io::read_to_string(decoder).unwrap(), table);
 }

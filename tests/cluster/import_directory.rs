@@ -1,7 +1,7 @@
 //! Imports a real tree of files at W=2, while a node is killed half-way and restarted. Every
 //! acknowledged file must be exported again, byte for byte.
 
-use crate::{direct, eventually, executable, merganser, text};
+use crate::{direct, eventually, executable, merganser, pipes::assert_exits, text};
 use anyhow::ensure;
 use futures::TryStreamExt as _;
 use merganser_client::key_parts;
@@ -187,4 +187,24 @@ async fn an_import_that_skips_a_file_stores_the_others_and_does_not_end_with_0()
         Some(1)
     );
     assert!(text(&run(&["get", "files", "small"]).await).contains("kept"));
+}
+
+#[tokio::test]
+async fn a_directory_replaces_a_live_key_only_with_overwrite() {
+    let tree = tempfile::tempdir().unwrap();
+    for name in ["live", "new"] {
+        fs::write(tree.path().join(name), "file").unwrap();
+    }
+    let cluster = LocalCluster::start(executable()).await.unwrap();
+    let run = async |words: &[&str]| merganser(&cluster, &cluster.addresses(), words).await;
+    for policy in ["siblings", "lww", "atomic"] {
+        text(&run(&["keyspace", "create", policy, "--policy", policy]).await);
+        text(&run(&["put", policy, "live", "edited", "--blind"]).await);
+        let import = ["import", tree.path().to_str().unwrap(), "--keyspace", policy];
+        assert_exits(&run(&import).await, 1, "--overwrite");
+        assert_eq!(run(&["get", policy, "live"]).await.stdout, b"edited");
+        let replaced = text(&run(&[&import[..], &["--overwrite"]].concat()).await);
+        assert!(replaced.starts_with("1 files stored, 1 unchanged"), "{replaced}");
+        assert!(text(&run(&import).await).starts_with("0 files stored, 2 unchanged"));
+    }
 }

@@ -1,5 +1,5 @@
-//! Tests that an import of records can be repeated and rehearsed, and that the last record of a key wins in every
-//! policy. The unit tests of `records` cover the formats.
+//! Tests that an import of records can be repeated and rehearsed, that it loses no record unasked, and that
+//! the last record of a key can win in every policy. The unit tests of `records` cover the formats.
 
 use crate::{
     direct, eventually, executable,
@@ -56,50 +56,52 @@ async fn records_are_imported() {
     an_interrupted_import_is_completed(&cluster, &client.keyspace("siblings")).await;
     expiry_and_dry_run(&cluster, &client).await;
     bad_input_is_reported(&cluster).await;
-    no_record_is_stored_twice(&cluster, &client.keyspace("lww")).await;
-    warnings_can_fail(&cluster).await;
 }
 
-async fn no_record_is_stored_twice(cluster: &LocalCluster, keys: &Keyspace) {
-    let relaxed = r#"{"_id":{"$date":"2030-01-31T12:00:00Z"}}"#;
-    let canonical = r#"{"_id":{"$date":{"$numberLong":"1896091200000"}}}"#;
-    for expected in [[1, 0, 0, 0, 0], [0, 1, 0, 0, 0]] {
-        assert_eq!(
-            counts(&import(cluster, relaxed, "lww --format mongodb --keys-as-written", 0).await),
-            expected
-        );
-    }
-    for (record, flag) in [(relaxed, "--overwrite"), (canonical, "--blind")] {
-        let input = format!("{record}\n{}", json!({ "_id": flag }));
-        let summary = import(cluster, input, &format!("lww --format mongodb {flag}"), 1).await;
-        assert_eq!(counts(&summary), [1, 0, 0, 1, 0]);
-        assert_eq!(summary["failed"][0]["code"], "key_spelled_differently");
-        assert_eq!(summary["failed"][0]["line"], 1);
-    }
-    assert_eq!(values(keys, "2030-01-31T12:00:00.000Z").await, [""; 0]);
+#[tokio::test]
+async fn signs_of_lost_data_fail_an_import() {
+    let cluster = LocalCluster::start(executable()).await.unwrap();
+    let client = direct(&cluster, &cluster.addresses()[0]).await;
+    ensure_keyspace(&client.admin(), "k", "siblings").await.unwrap();
+    let keys = client.keyspace("k");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let from_file = async |input: &str, flags: &str, code| -> Value {
+        std::fs::write(&file, input).unwrap();
+        let mut words = vec!["--json", "import", file.path().to_str().unwrap(), "--keyspace", "k"];
+        words.extend(flags.split_whitespace());
+        let output = run_into(&cluster, &words, Stdio::piped()).await;
+        assert_eq!(output.status.code(), Some(code), "{flags}: {output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
 
-    // Only the new record before the first refusal gets the new spelling, and the hint still loads the file.
-    let input = ["2029", "2030", "2031"].map(|year| relaxed.replace("2030", year)).join("\n");
-    let summary = import(cluster, &input, "lww --format mongodb --concurrency 1", 1).await;
-    assert_eq!(counts(&summary), [1, 0, 0, 2, 0]);
-    let summary = import(cluster, &input, "lww --format mongodb --keys-as-written", 0).await;
-    assert_eq!(counts(&summary), [2, 1, 0, 0, 0]);
-    assert_eq!(summary["warnings"][0]["count"], 1);
-}
+    // A file is refused before anything is written. A pipe shows the sign only at its end.
+    let (page, flags) = (r#"{"Items":[{"id":{"S":"page"}}],"NextToken":"x"}"#, "--format dynamodb --key id");
+    let summary = from_file(page, flags, 1).await;
+    assert!(summary["warnings"][0]["message"].as_str().unwrap().contains("more records"), "{summary}");
+    assert_eq!(values(&keys, "page").await, [""; 0]);
+    assert_eq!(from_file(page, &format!("{flags} --accept-warnings"), 0).await["stored"], 1);
+    import(&cluster, page, &format!("k {flags}"), 1).await;
+    let summary = from_file("Stock\nid,v\ntitled,1\n", "--key id", 0).await;
+    assert_eq!((&summary["stored"], &summary["notes"][0]["line"]), (&json!(1), &json!(1)));
 
-async fn warnings_can_fail(cluster: &LocalCluster) {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("page.json");
-    std::fs::write(&path, r#"{"Items":[],"NextToken":"x"}"#).unwrap();
-    let (input, path) = (r#"{"Items":[]}"#, path.to_str().unwrap());
-    let flags = "lww --format dynamodb --key id";
-    import(cluster, input, &format!("{flags} --fail-on-warning"), 0).await;
-    let summary = import(cluster, "id\nsame\nsame\n", "lww --key id --dry-run --fail-on-warning", 1).await;
-    assert!(summary["warnings"][0]["message"].as_str().unwrap().contains("--key-by-line"));
-    // --strict chooses the quorum, and has no effect on warnings.
-    for (flag, code) in [("--strict", 0), ("--fail-on-warning", 1)] {
-        let summary = import(cluster, input, &format!("{flags} {flag} {path}"), code).await;
-        assert_eq!(summary["warnings"][0]["file"], path);
+    let (rows, flags) = ("id,v\nonce,0\nthrice,1\nthrice,2\nthrice,3\n", "--key id --value v");
+    let summary = from_file(rows, flags, 1).await;
+    assert_eq!((counts(&summary), &summary["failed"][0]["code"]), ([0, 0, 0, 2, 0], &json!("duplicate_key")));
+    assert_eq!(values(&keys, "once").await, [""; 0]);
+    assert_eq!(counts(&import(&cluster, rows, &format!("k {flags}"), 1).await), [2, 0, 0, 2, 0]);
+    assert_eq!(values(&keys, "thrice").await, ["1"]);
+    assert_eq!(counts(&from_file(rows, &format!("{flags} --last-wins"), 0).await), [1, 1, 0, 0, 2]);
+    assert_eq!(values(&keys, "thrice").await, ["3"]);
+    assert_eq!(counts(&from_file("id,v\nequal,1\nequal,1\n", flags, 0).await), [1, 0, 0, 0, 1]);
+    let lines = ["1", "2"].map(|value| ("line".to_owned(), value.to_owned()));
+    assert_eq!(counts(&from_file(&export(&lines), "", 1).await), [0, 0, 0, 1, 0]);
+
+    let couchbackup = r#"{"name":"@cloudant/couchbackup","version":"2.9.10","mode":"full"}
+        [{"_id":"n","_rev":"3-bb"},{"_id":"n","_rev":"2-aa"},{"_id":"m","_rev":"9-cc"}]
+        [{"_id":"m","_rev":"10-aa"}]"#;
+    for _ in 0..2 {
+        from_file(couchbackup, "--format couchdb --value _rev", 0).await;
+        assert_eq!([values(&keys, "n").await, values(&keys, "m").await], [["3-bb"], ["10-aa"]]);
     }
 }
 
@@ -120,7 +122,7 @@ async fn the_last_record_wins(cluster: &LocalCluster, keys: &Keyspace) {
         };
         for flags in [flags, if form == "export" { " --overwrite" } else { " --key id" }] {
             let [stored, unchanged, rest @ ..] =
-                counts(&import(cluster, &input, &format!("{name}{flags}"), 0).await);
+                counts(&import(cluster, &input, &format!("{name}{flags} --last-wins"), 0).await);
             assert_eq!((stored + unchanged, rest), (KEYS, [0, 0, 3 * KEYS]), "{name}{flags}");
             for (key, value) in (0..KEYS).map(|number| record(number, "new")) {
                 assert_eq!(values(keys, key).await, [value], "{name}{flags}");
@@ -130,7 +132,7 @@ async fn the_last_record_wins(cluster: &LocalCluster, keys: &Keyspace) {
 
     // Two records for a key are no permission to replace a value that was there before.
     keys.put_blind("mine", "0").await.unwrap();
-    let (input, flags) = ("k,v\nmine,1\nmine,2\n", format!("{name} --key k --value v"));
+    let (input, flags) = ("k,v\nmine,1\nmine,2\n", format!("{name} --key k --value v --last-wins"));
     let summary = import(cluster, input, &flags, 1).await;
     assert_eq!((counts(&summary), &summary["failed"][0]["code"]), ([0, 0, 0, 1, 1], &json!("key_exists")));
     assert_eq!(values(keys, "mine").await, ["0"]);
@@ -156,7 +158,7 @@ async fn states_are_merged_unless_overwritten(cluster: &LocalCluster, client: &C
         input += &format!("{}\n", json!({ "key": "hits", "versions": [{ "value_hex": state }] }));
     }
     input += r#"{"end":{"keys":2,"failed":0}}"#;
-    for (arguments, total) in [("counts", "3"), ("counts --overwrite", "-2")] {
+    for (arguments, total) in [("counts", "3"), ("counts --overwrite --last-wins", "-2")] {
         assert_eq!(import(cluster, &input, arguments, 0).await["duplicates"], 1);
         assert_eq!(counts.query("hits", "").await.unwrap().result, total);
     }
@@ -165,8 +167,10 @@ async fn states_are_merged_unless_overwritten(cluster: &LocalCluster, client: &C
 async fn an_interrupted_import_is_completed(cluster: &LocalCluster, keys: &Keyspace) {
     let lines =
         ["a1", "a2", "b1", "a3", "c1"].map(|it| format!("{}\n", json!({ "k": it[..1], "v": it[1..] })));
-    let mut first =
-        command(cluster, &["import", "-", "--keyspace", keys.name(), "--key", "k", "--value", "v"]);
+    let mut first = command(
+        cluster,
+        &["import", "-", "--keyspace", keys.name(), "--key", "k", "--value", "v", "--last-wins"],
+    );
     let mut first = first.stdin(Stdio::piped()).spawn().unwrap();
     first.stdin.as_mut().unwrap().write_all(lines[..3].concat().as_bytes()).await.unwrap();
     eventually("the records are stored while the input is idle", async || {
@@ -175,7 +179,7 @@ async fn an_interrupted_import_is_completed(cluster: &LocalCluster, keys: &Keysp
     })
     .await;
     first.kill().await.unwrap();
-    let summary = import(cluster, lines.concat(), "siblings --key k --value v", 0).await;
+    let summary = import(cluster, lines.concat(), "siblings --key k --value v --last-wins", 0).await;
     assert_eq!(counts(&summary), [2, 1, 0, 0, 2]);
     assert_eq!(values(keys, "a").await, ["3"]);
 }
@@ -186,7 +190,7 @@ async fn expiry_and_dry_run(cluster: &LocalCluster, client: &Client) {
     let keys = client.keyspace("brief");
     let at_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 86_400_000;
     let input = format!("k;s;e\na;1;{}\na;1;{at_ms}\na;2;\n", at_ms - 200_000);
-    let flags = "brief --key k --sort-key s --expires e";
+    let flags = "brief --key k --sort-key s --expires e --last-wins";
     assert_eq!(counts(&import(cluster, &input, &format!("{flags} --dry-run"), 0).await), [2, 0, 0, 0, 1]);
     assert_eq!(values(&keys, key("a", "2").unwrap()).await, [""; 0]);
     assert_eq!(counts(&import(cluster, &input, flags, 0).await), [2, 0, 0, 0, 1]);

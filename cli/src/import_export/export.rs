@@ -4,12 +4,11 @@
 //! export writes only what is missing. Other files are never deleted.
 //!
 //! A key fails if it cannot get its own file. The command also fails if no `import` would recreate the same
-//! keys from the files, or if values expire; such files are still written.
+//! keys from the files, or if values expire or have a content type; such files are still written.
 
 use super::{
     ExportArgs,
     claims::Claims,
-    index,
     manifest::{self, Entries, Stored},
     paths::{self, Existing},
 };
@@ -23,7 +22,7 @@ use crate::{
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use merganser_client::{Entry, Error, Expiry, Keyspace, State};
+use merganser_client::{Entry, Error, Expiry, Keyspace, Resolution, State};
 use serde_json::json;
 use std::{cell::RefCell, fs::File, path::Path, time::Instant};
 
@@ -46,7 +45,7 @@ struct Lost {
     not_by_directory: u64,
     expiries: u64,
     content_types: u64,
-    /// The first key that is renamed or expires.
+    /// The first key that is renamed, expires or has a content type.
     example: Option<Bytes>,
 }
 
@@ -61,15 +60,17 @@ impl Lost {
         let expires = entry.expiries().iter().any(|expiry| matches!(expiry, Expiry::AtMs(_)));
         self.sort_keys += u64::from(is_renamed);
         self.expiries += u64::from(expires);
-        self.content_types += u64::from(entry.siblings().iter().any(|it| !it.content_type.is_empty()));
-        if self.example.is_none() && (is_renamed || expires) {
+        let is_typed = entry.siblings().iter().any(|it| !it.content_type.is_empty());
+        self.content_types += u64::from(is_typed);
+        if self.example.is_none() && (is_renamed || expires || is_typed) {
             self.example = Some(Bytes::copy_from_slice(entry.key()));
         }
     }
 
-    /// Returns whether some form of `import` recreates the same keys from the files, with the same expiry.
+    /// Returns whether some form of `import` recreates the same keys from the files, with the same expiry and
+    /// content type.
     fn is_reversible(&self) -> bool {
-        self.expiries == 0 && (self.sort_keys == 0 || self.not_by_directory == 0)
+        self.expiries == 0 && self.content_types == 0 && (self.sort_keys == 0 || self.not_by_directory == 0)
     }
 
     fn report(&self, args: &ExportArgs, output: Output) {
@@ -103,17 +104,14 @@ impl Lost {
 enum Outcome {
     /// The key's file holds `bytes` bytes of this entry.
     Exported { entry: Box<Entry>, bytes: u64, was_there: bool },
-    /// It has another prefix, belongs to an index, or was deleted since it was listed.
+    /// It has another prefix, or was deleted since it was listed.
     LeftOut,
 }
 
 pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Result<Exit> {
     let client = super::connect_with_retries(global).await?;
     let keys = reader(&client, &args.keyspace, &args.read);
-    let imported = match &args.name {
-        Some(name) => index::load(&keys, name).await?,
-        None => args.manifest.as_deref().map(from_file).transpose()?,
-    };
+    let imported = args.manifest.as_deref().map(from_file).transpose()?;
     let is_listed = imported.is_some();
     std::fs::create_dir_all(&args.dir)
         .with_context(|| format!("failed to create directory {}", args.dir.display()))?;
@@ -140,9 +138,6 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
     let outcomes = wanted.map_ok(|(key, stored)| {
         let (keys, args, claims) = (&keys, &args, &claims);
         async move {
-            if !is_listed && index::is_index_key(&key) {
-                return Ok((key, Ok(Outcome::LeftOut)));
-            }
             let outcome = export_key(keys, args, claims, &key, stored).await;
             Ok::<_, Error>((key, outcome))
         }
@@ -195,6 +190,10 @@ async fn export_key(
     let path = paths::path(key);
     let Some(path) = path.strip_prefix(args.prefix.as_bytes()) else { return Ok(Outcome::LeftOut) };
     let entry = keys.get(key).await?;
+    // A lattice has a value even if that lacks operands.
+    if let Resolution::Unresolved { reason } = entry.resolution() {
+        return Err(Error::Unresolved { reason: reason.clone() }.into());
+    }
     if stored.is_none() && entry.state() != State::Found {
         return Ok(Outcome::LeftOut);
     }
@@ -230,7 +229,7 @@ fn finish(summary: &Summary, is_checked: bool, began: Instant, output: Output) -
     if summary.left_out > 0 {
         let left_out = summary.left_out;
         output.note(format!(
-            "{left_out} keys have another prefix, belong to the index of an import, or were deleted meanwhile, and were left out"
+            "{left_out} keys have another prefix or were deleted meanwhile, and were left out"
         ));
     }
     let seconds = began.elapsed().as_secs_f64();

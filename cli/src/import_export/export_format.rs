@@ -1,6 +1,6 @@
 //! The formats of `export`, and what the name of its output says about them.
 
-use crate::input::is_dash;
+use crate::{failure::Failure, input::is_dash};
 use clap::ValueEnum;
 use std::path::Path;
 
@@ -12,37 +12,42 @@ pub(super) enum Format {
     Jsonl,
     /// A table with a row for each JSON document, for spreadsheets.
     Csv,
-    /// Only the JSON documents, one on each line, for tools such as jq.
+    /// The JSON documents, one on each line, for tools such as jq.
     Ndjson,
 }
 
-/// Returns the format that applies without `--format`.
-pub(super) fn of(path: &Path) -> Format {
-    let extension = path.extension().unwrap_or_default();
-    let is_named = ["jsonl", "ndjson"].iter().any(|known| extension.eq_ignore_ascii_case(known));
-    let is_stream = std::fs::metadata(path).is_ok_and(|it| !it.is_dir() && !it.is_file());
-    if is_dash(path) || is_stream || (is_named && !path.is_dir()) { Format::Jsonl } else { Format::Tree }
+/// Returns the format that applies without `--format`. A name that promises another kind of file is refused.
+pub(super) fn of(path: &Path) -> Result<Format, Failure> {
+    let refuse = |flags: &str| {
+        let what = format!("the name {} does not say which format to write", path.display());
+        Err(Failure::usage(what, format!("add {flags}; for a directory of files, add --format tree")))
+    };
+    let is_stream = is_dash(path) || std::fs::metadata(path).is_ok_and(|it| !it.is_dir() && !it.is_file());
+    match extension(path).as_str() {
+        "csv" | "tsv" => Ok(Format::Csv),
+        "jsonl" | "ndjson" => Ok(Format::Jsonl),
+        _ if is_stream => Ok(Format::Jsonl),
+        "xlsx" | "xls" | "ods" => refuse("--format csv, with a name that ends in .csv"),
+        other if other == "json" || is_gzip(path) => {
+            refuse("--format jsonl for a copy of the keyspace, or --format ndjson for its documents")
+        }
+        _ => Ok(Format::Tree),
+    }
+}
+
+/// Returns what follows the last dot, in lower case and without `.gz`.
+fn extension(path: &Path) -> String {
+    let name = path.to_string_lossy().to_lowercase();
+    name.trim_end_matches(".gz").rsplit_once('.').unwrap_or_default().1.to_owned()
 }
 
 pub(super) fn is_gzip(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("gz"))
+    path.to_string_lossy().to_lowercase().ends_with(".gz")
 }
 
 /// Returns the delimiter that the name of a table asks for.
 pub(super) fn delimiter_for(path: &Path) -> Option<char> {
-    path.to_string_lossy().to_lowercase().trim_end_matches(".gz").ends_with(".tsv").then_some('\t')
-}
-
-/// Returns the flags that the user probably wanted, if the name is that of a file.
-pub(super) fn flags_for(path: &Path) -> Option<&'static str> {
-    let name = path.to_string_lossy().to_lowercase();
-    match name.trim_end_matches(".gz").rsplit_once('.').unwrap_or_default().1 {
-        "csv" | "tsv" => Some("--format csv"),
-        "xlsx" | "xls" | "ods" => Some("--format csv, with a name that ends in .csv"),
-        "json" | "ndjson" => Some("--format ndjson"),
-        _ if is_gzip(path) => Some("--format jsonl --gzip"),
-        _ => None,
-    }
+    (extension(path) == "tsv").then_some('\t')
 }
 
 #[cfg(test)]
@@ -56,16 +61,19 @@ mod tests {
     }
 
     #[test]
-    fn file_names_suggest_flags() {
-        for (name, flags) in [
-            ("out.csv", Some("--format csv")),
-            ("OUT.CSV.GZ", Some("--format csv")),
-            ("out.json", Some("--format ndjson")),
-            ("out.jsonl.gz", Some("--format jsonl --gzip")),
-            ("out.csv/", None),
-            ("csv", None),
+    fn the_name_decides_the_format() {
+        for (name, format) in [
+            ("out.csv", Some(Format::Csv)),
+            ("OUT.TSV.GZ", Some(Format::Csv)),
+            ("out.jsonl.gz", Some(Format::Jsonl)),
+            ("-", Some(Format::Jsonl)),
+            ("out.csv/", Some(Format::Tree)),
+            ("csv", Some(Format::Tree)),
+            ("out.json", None),
+            ("out.xlsx", None),
+            ("out.tar.gz", None),
         ] {
-            assert_eq!((of(Path::new(name)), flags_for(Path::new(name))), (Format::Tree, flags), "{name}");
+            assert_eq!(of(Path::new(name)).ok(), format, "{name}");
         }
     }
 }

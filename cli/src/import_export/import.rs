@@ -1,26 +1,27 @@
 //! `import DIR`: stores every file of a directory under its key.
 //!
 //! A manifest line is appended after each acknowledgement. After a failure, a repeated import stores what is
-//! missing: it skips a key that it reads and finds to hold the file's bytes. Keys whose files are gone are
-//! not deleted.
+//! missing: it skips a key that it reads and finds to hold the file's bytes. A key that holds something else
+//! is replaced only with `--overwrite`. Keys whose files are gone are not deleted.
 
 use super::{
-    ImportArgs, index,
+    ImportArgs, confirmed,
+    jsonl::{holds_one_value, is_lattice},
     lattice::{LatticeKey, SavedState},
-    manifest::{self, Entries, HEADER, Stored},
+    manifest::{self, HEADER, Stored},
     paths::{self, Found, Skipped},
 };
 use crate::{
     args::Global,
     connect::writer,
-    failure::{self, Exit},
+    failure::{self, Exit, Failure},
     output::{Output, clean, size},
     whole_file::{self, ReadableBy},
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use merganser_client::{Keyspace, VALUE_BYTES_MAX};
+use merganser_client::{Error, Keyspace, State, VALUE_BYTES_MAX, proto::KeyspaceSettings};
 use serde_json::json;
 use std::{
     fs::{File, OpenOptions},
@@ -32,18 +33,26 @@ use std::{
 /// How a file is written, which depends on the keyspace's policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteMode {
-    ReadFirst,
+    /// Only into a key without a value. A concurrent write becomes a sibling.
+    Create,
+    /// The same with a condition, where the file would replace a concurrent write.
+    CreateIfAbsent,
+    Overwrite,
     Blind,
     Join,
 }
 
-fn write_mode(policy: &str, blind: bool) -> WriteMode {
-    match policy {
-        policy if policy.starts_with("lattice:") => WriteMode::Join,
-        // Writes are ordered by timestamp, so reading first would change nothing.
-        "lww" => WriteMode::Blind,
-        _ if blind => WriteMode::Blind,
-        _ => WriteMode::ReadFirst,
+fn write_mode(settings: &KeyspaceSettings, args: &ImportArgs) -> WriteMode {
+    if is_lattice(&settings.policy) {
+        WriteMode::Join
+    } else if args.blind {
+        WriteMode::Blind
+    } else if args.overwrite {
+        WriteMode::Overwrite
+    } else if holds_one_value(settings) {
+        WriteMode::CreateIfAbsent
+    } else {
+        WriteMode::Create
     }
 }
 
@@ -60,15 +69,12 @@ struct Summary {
     unchanged: u64,
     bytes: u64,
     failed: Vec<(String, anyhow::Error)>,
-    /// The name under which the index was stored, or why it was not.
-    index: Option<String>,
-    index_error: Option<String>,
 }
 
 pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Result<Exit> {
     let client = super::connect_with_retries(global).await?;
-    let policy = client.admin().keyspace(&args.keyspace).await?.settings.unwrap_or_default().policy;
-    let how = write_mode(&policy, args.blind);
+    let settings = client.admin().keyspace(&args.keyspace).await?.settings.unwrap_or_default();
+    let how = write_mode(&settings, &args);
     let keys = writer(&client, &args.keyspace, &args.write);
     let (found, skipped) = paths::walk(&args.dir, &args.prefix)
         .with_context(|| format!("failed to read directory {}", args.dir.display()))?;
@@ -78,7 +84,6 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
     let bar = output.bar(total, "{bar:32} {bytes}/{total_bytes} {bytes_per_sec} {eta} {wide_msg}");
 
     let mut summary = Summary::default();
-    let mut listed = args.name.as_ref().filter(|_| !args.no_index).map(|name| (name, Entries::new()));
     let mut outcomes = stream::iter(&found)
         .map(|file| {
             let outcome = store(&keys, file, how, args.by_directory);
@@ -111,26 +116,11 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
             let line = manifest::line(&file.key, &stored);
             manifest.write_all(line.as_bytes()).context("failed to append to the manifest")?;
         }
-        if let Some((_, entries)) = &mut listed {
-            entries.insert(file.key.clone(), stored);
-        }
     }
     bar.finish_and_clear();
-    if let Some((name, entries)) = listed {
-        match index::store(&keys, name, entries).await {
-            Ok(()) => summary.index = Some(name.clone()),
-            Err(error) => {
-                let why = failure::describe(&error).message;
-                output.note(format!(
-                    "no index: {why}\n  next: import again with --manifest FILE instead of --name"
-                ));
-                summary.index_error = Some(why);
-            }
-        }
-    }
     finish(&summary, &skipped, began, output)?;
     // Exit code 0 must mean that the whole tree is stored.
-    let whole = summary.failed.is_empty() && skipped.is_empty() && summary.index_error.is_none();
+    let whole = summary.failed.is_empty() && skipped.is_empty();
     Ok(if whole { Exit::Ok } else { Exit::Error })
 }
 
@@ -173,16 +163,28 @@ async fn try_store(keys: &Keyspace, file: &Found, how: WriteMode, by_directory: 
             let has_changed = LatticeKey::read(keys, &key).await?.merge(&[state]).await?;
             return Ok(if has_changed { Outcome::Stored(stored) } else { Outcome::Unchanged(stored) });
         }
-        WriteMode::ReadFirst => {
+        WriteMode::Create | WriteMode::CreateIfAbsent | WriteMode::Overwrite => {
             let mut entry = keys.get(&key).await?;
             if matches!(entry.value(), Ok(Some(there)) if *there == value) {
                 return Ok(Outcome::Unchanged(stored));
             }
-            entry.put(value).await
+            match how {
+                WriteMode::Overwrite => entry.put(value).await,
+                _ if entry.state() == State::Found => return Err(key_exists()),
+                WriteMode::CreateIfAbsent => keys.put_if_absent(&key, value).await,
+                _ => entry.put(value).await,
+            }
         }
     };
-    super::confirmed(written).await?;
-    Ok(Outcome::Stored(stored))
+    match confirmed(written).await {
+        Ok(_) => Ok(Outcome::Stored(stored)),
+        Err(Error::Changed { .. }) => Err(key_exists()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn key_exists() -> anyhow::Error {
+    Failure::new("key_exists", "the key holds a different value, which only --overwrite replaces", "").into()
 }
 
 /// Reads a file and checks its size again, because it may have grown since the directory walk.
@@ -223,8 +225,6 @@ fn finish(summary: &Summary, skipped: &[Skipped], began: Instant, output: Output
                 "unchanged": summary.unchanged,
                 "bytes": summary.bytes,
                 "seconds": seconds,
-                "index": summary.index,
-                "index_error": summary.index_error,
                 "skipped": skipped.collect::<Vec<_>>(),
                 "failed": failed.collect::<Vec<_>>(),
             })
@@ -236,15 +236,6 @@ fn finish(summary: &Summary, skipped: &[Skipped], began: Instant, output: Output
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_policy_decides_whether_to_read_first() {
-        assert_eq!(write_mode("siblings", false), WriteMode::ReadFirst);
-        assert_eq!(write_mode("resolver:cart", false), WriteMode::ReadFirst);
-        assert_eq!(write_mode("siblings", true), WriteMode::Blind);
-        assert_eq!(write_mode("lww", false), WriteMode::Blind);
-        assert_eq!(write_mode("lattice:tags", true), WriteMode::Join);
-    }
 
     #[test]
     fn a_manifest_is_appended_to_after_dropping_an_unfinished_line() {

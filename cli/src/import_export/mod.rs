@@ -20,8 +20,8 @@ mod export;
 mod export_format;
 mod file_export;
 mod import;
-mod index;
 pub(crate) mod jsonl;
+mod key_table;
 mod lattice;
 mod load;
 mod manifest;
@@ -48,8 +48,6 @@ const CONCURRENCY_DEFAULT: u16 = 32;
 const FILE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
-#[command(mut_arg("strict", |strict| strict
-    .help("Use a strict quorum: count only primaries. To make warnings fail the import, use --fail-on-warning")))]
 pub(crate) struct ImportArgs {
     /// A directory of files; a JSON Lines file that `export` wrote; or, with --key or --format, a file of records.
     /// A file may be compressed with gzip, and `-` is standard input.
@@ -72,27 +70,24 @@ pub(crate) struct ImportArgs {
     /// Append each acknowledged file, with its BLAKE3 hash, to this manifest file.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
-    /// Deprecated: also store a list of the imported files under this name, for `export --name`.
-    #[arg(long, hide = true, value_parser = index::name, conflicts_with = "by_directory")]
-    name: Option<String>,
-    /// Deprecated: store no such list, which is the default.
-    #[arg(long, hide = true)]
-    no_index: bool,
     /// Do not read each key before writing it. This is faster, but a second import creates siblings in a
     /// keyspace that keeps them, and an lww or atomic keyspace loses the values that its keys had.
     #[arg(long)]
     blind: bool,
-    /// For a file: replace keys that hold a different value [default: keep them, and fail; merge into a
-    /// replicated type]. An import of a directory always replaces them, or merges.
+    /// Replace keys that hold a different value [default: keep them, and fail; merge into a replicated type].
+    /// The files of a directory are always merged into a replicated type.
     #[arg(long, conflicts_with = "blind")]
     overwrite: bool,
     /// For a file: write nothing, but show the first records and count what an import would do.
     #[arg(long)]
     dry_run: bool,
-    /// Exit with 1 after any warning, such as that the export is incomplete. The records are still stored, unless
-    /// you add --dry-run.
+    /// For a file: import it despite signs of missing or altered data, such as a page that names a further one
+    /// [default: fail].
     #[arg(long)]
-    fail_on_warning: bool,
+    accept_warnings: bool,
+    /// For a file: of different records with the same key, keep the last [default: fail].
+    #[arg(long)]
+    last_wins: bool,
     /// Number of keys to import concurrently [default: 32 for a directory, 2000 for a file].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=4096))]
     concurrency: Option<u16>,
@@ -107,11 +102,11 @@ pub(crate) struct ExportArgs {
     /// A directory, created if missing; or a file, with `-` for standard output.
     #[arg(value_name = "PATH")]
     dir: PathBuf,
-    /// The output format [default: jsonl for `-` and for a name that ends in .jsonl or .ndjson, otherwise
-    /// tree].
+    /// The output format [default: csv for a name that ends in .csv or .tsv; jsonl for .jsonl, .ndjson and `-`;
+    /// otherwise tree].
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Compress the file with gzip [default: only csv and ndjson, if the name ends in .gz].
+    /// Compress the file with gzip [default: if the name ends in .gz].
     #[arg(long)]
     gzip: bool,
     /// The keyspace to export.
@@ -123,15 +118,13 @@ pub(crate) struct ExportArgs {
     /// Treat keys as `import --by-directory` creates them: a directory, with a file name as the sort key.
     #[arg(long)]
     by_directory: bool,
-    /// Do not fail if the files lose the sort keys or expiry times of their keys.
+    /// Do not fail if an import could not restore everything, as when a directory lacks the sort keys, expiry
+    /// times or content types.
     #[arg(long)]
     lossy: bool,
     /// Export only the files in this manifest from an import, and verify each against its BLAKE3 hash.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
-    /// Deprecated: write the files that `import --name` has listed under this name.
-    #[arg(long, hide = true, value_parser = index::name, conflicts_with_all = ["manifest", "by_directory"])]
-    name: Option<String>,
     /// Replace existing files that have different content.
     #[arg(long)]
     overwrite: bool,
@@ -157,16 +150,19 @@ pub(crate) async fn import(args: ImportArgs, global: &Global, output: Output) ->
     if !has_records && !is_dash(&args.dir) {
         let found = std::fs::metadata(&args.dir);
         if found.with_context(|| format!("failed to read {}", args.dir.display()))?.is_dir() {
-            refuse_flags(&[("--dry-run", args.dry_run)], "is for a file, not for a directory")?;
+            refuse_flags(
+                &[
+                    ("--dry-run", args.dry_run),
+                    ("--accept-warnings", args.accept_warnings),
+                    ("--last-wins", args.last_wins),
+                ],
+                "is for a file, not for a directory",
+            )?;
             return import::run(args, global, output).await;
         }
     }
     refuse_flags(
-        &[
-            ("--by-directory", args.by_directory),
-            ("--manifest", args.manifest.is_some()),
-            ("--name", args.name.is_some()),
-        ],
+        &[("--by-directory", args.by_directory), ("--manifest", args.manifest.is_some())],
         "is for a directory, not for a file",
     )?;
     if has_records {
@@ -180,39 +176,22 @@ pub(crate) async fn import(args: ImportArgs, global: &Global, output: Output) ->
 }
 
 pub(crate) async fn export(mut args: ExportArgs, global: &Global, output: Output) -> Result<Exit> {
-    let format = args.format.unwrap_or_else(|| export_format::of(&args.dir));
+    let format = args.format.map_or_else(|| export_format::of(&args.dir), Ok)?;
     args.documents.check(format)?;
     if format == Format::Tree {
         refuse_flags(&[("--gzip", args.gzip)], "is for --format jsonl, csv or ndjson")?;
-        if args.format.is_none()
-            && let Some(flags) = export_format::flags_for(&args.dir)
-        {
-            // Released scripts rely on the directory, so this cannot be an error.
-            output.warn(format!("warning: {} is written as a directory of files", args.dir.display()));
-            output.warn(format!(
-                "  next: for one file, remove the directory and add {flags}; or confirm with --format tree"
-            ));
-        }
         return export::run(args, global, output).await;
     }
     refuse_flags(
-        &[
-            ("--by-directory", args.by_directory),
-            ("--manifest", args.manifest.is_some()),
-            ("--name", args.name.is_some()),
-            ("--lossy", args.lossy),
-        ],
+        &[("--by-directory", args.by_directory), ("--manifest", args.manifest.is_some())],
         "is for a directory, not for a file",
     )?;
-    let is_named_gzip = export_format::is_gzip(&args.dir);
+    args.gzip |= export_format::is_gzip(&args.dir);
     if format == Format::Jsonl {
-        if is_named_gzip && !args.gzip {
-            output.warn("warning: --format jsonl is compressed only with --gzip");
-        }
         return jsonl::export::run(args, global, output).await;
     }
-    args.gzip |= is_named_gzip;
-    documents::run(args, global, output).await
+    refuse_flags(&[("--lossy", args.lossy)], "is for --format tree or jsonl")?;
+    documents::run(args, format, global, output).await
 }
 
 fn refuse_flags(flags: &[(&str, bool)], why: &str) -> Result<(), Failure> {

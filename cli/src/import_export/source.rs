@@ -20,6 +20,11 @@ pub(super) fn open(path: &Path, output: Output) -> Result<(Source, ProgressBar)>
     Ok((open_with(path, &bar)?, bar))
 }
 
+/// Returns whether opening the path again gives the same bytes. `/dev/stdin` may share its position in a file.
+pub(super) fn can_be_read_twice(path: &Path) -> bool {
+    !input::is_dash(path) && !path.starts_with("/dev") && path.is_file()
+}
+
 /// Returns one progress bar for all inputs. It has a total if they are all regular files.
 pub(super) fn bar<'a>(paths: impl IntoIterator<Item = &'a Path>, output: Output) -> ProgressBar {
     let mut total = 0;

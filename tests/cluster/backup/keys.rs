@@ -122,6 +122,6 @@ async fn the_last_line_for_a_key_wins() {
     lines.extend((1..=20).map(|value| format!(r#"{{"key":"ada","versions":[{{"value":"{value}"}}]}}"#)));
     lines.push(r#"{"end":{"keys":20,"failed":0}}"#.into());
     std::fs::write(site.path("lines.jsonl"), lines.join("\n")).unwrap();
-    site.run("import lines.jsonl --keyspace carts --overwrite").await;
+    site.run("import lines.jsonl --keyspace carts --overwrite --last-wins").await;
     assert_eq!(values(&site.client.keyspace("carts"), "ada").await, [b"20"]);
 }

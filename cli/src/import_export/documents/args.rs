@@ -8,12 +8,17 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct DocumentArgs {
-    /// CSV and NDJSON: add each key to its document, as a field with this name.
+    /// CSV and NDJSON: add each key to its document, as a field with this name [default: as _key, unless one field
+    /// holds the key in every document].
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), help_heading = "CSV and NDJSON")]
     pub(super) key_field: Option<String>,
-    /// CSV and NDJSON: add each sort key to its document, as a field with this name.
+    /// CSV and NDJSON: add each sort key to its document, as a field with this name [default: as _sort_key, unless
+    /// one field holds the sort key in every document].
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), help_heading = "CSV and NDJSON")]
     pub(super) sort_key_field: Option<String>,
+    /// CSV and NDJSON: do not add _key and _sort_key, even if the documents lack their keys.
+    #[arg(long, help_heading = "CSV and NDJSON")]
+    pub(super) no_keys: bool,
     /// CSV and NDJSON: for a replicated type, export the answer to this query instead of the encoded state. Without
     /// QUERY, export the whole value, such as a counter's total.
     #[arg(long, num_args = 0..=1, default_missing_value = "", help_heading = "CSV and NDJSON")]
@@ -44,6 +49,7 @@ impl DocumentArgs {
             let flags = [
                 ("--key-field", self.key_field.is_some()),
                 ("--sort-key-field", self.sort_key_field.is_some()),
+                ("--no-keys", self.no_keys),
                 ("--query", self.query.is_some()),
             ];
             refuse_flags(&flags, "is for --format csv or ndjson")?;

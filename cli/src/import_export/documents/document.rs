@@ -10,30 +10,30 @@ use anyhow::Result;
 use merganser_client::key_parts;
 use std::borrow::Cow;
 
-pub(super) struct Document {
-    /// JSON without white space between its tokens.
-    pub(super) text: String,
-    pub(super) lacks_key: bool,
-    pub(super) lacks_sort_key: bool,
+/// Returns the value as JSON without white space between its tokens, with the keys that the options name.
+pub(super) fn new(key: &[u8], value: &[u8], args: &DocumentArgs) -> Result<String> {
+    let value = std::str::from_utf8(value).map_err(|_| not_json("it is not UTF-8 text"))?;
+    let value = value.trim_start_matches(merganser_text::MARK);
+    let text = json::compact(value.as_bytes(), Some(1)).map_err(|error| not_json(&error.to_string()))?;
+    with_keys(text, key, [args.key_field.as_deref(), args.sort_key_field.as_deref()])
 }
 
-impl Document {
-    pub(super) fn new(key: &[u8], value: &[u8], args: &DocumentArgs) -> Result<Document> {
-        let value = std::str::from_utf8(value).map_err(|_| not_json("it is not UTF-8 text"))?;
-        let value = value.trim_start_matches(merganser_text::MARK);
-        let mut text =
-            json::compact(value.as_bytes(), Some(1)).map_err(|error| not_json(&error.to_string()))?;
-        let (key, sort) = key_parts(key);
-        let lacks_key = args.key_field.is_none() && !holds(&text, key);
-        let lacks_sort_key = args.sort_key_field.is_none() && !sort.is_empty() && !holds(&text, sort);
-        for (name, part) in [(&args.sort_key_field, sort), (&args.key_field, key)] {
-            let Some(name) = name else { continue };
-            text = match encode(part).0 {
-                Some(part) => with_field(&text, name, &part)?,
-                None => with_field(&text, &format!("{name}_hex"), &hex::encode(part))?,
-            };
-        }
-        Ok(Document { text, lacks_key, lacks_sort_key })
+/// Adds the key and the sort key, each if it has a name.
+pub(super) fn with_keys(mut text: String, key: &[u8], names: [Option<&str>; 2]) -> Result<String> {
+    let (key, sort) = key_parts(key);
+    for (name, part) in names.into_iter().zip([key, sort]).rev() {
+        let Some(name) = name else { continue };
+        let (name, value) = key_field(name, part);
+        text = with_field(&text, &name, &value)?;
+    }
+    Ok(text)
+}
+
+/// Returns the name and the value of the field for a key or sort key.
+pub(super) fn key_field(name: &str, part: &[u8]) -> (String, String) {
+    match encode(part).0 {
+        Some(text) => (name.to_owned(), text),
+        None => (format!("{name}_hex"), hex::encode(part)),
     }
 }
 
@@ -54,18 +54,6 @@ pub(super) fn cell(value: &str) -> Result<Cow<'_, str>> {
         _ if value.starts_with('"') => json::string(value),
         _ => Ok(value.into()),
     }
-}
-
-/// Returns whether the value, or a field at any depth, is this key or sort key.
-fn holds(value: &str, part: &[u8]) -> bool {
-    if value.starts_with('{') {
-        return Object::parse(value)
-            .is_ok_and(|object| object.fields.iter().any(|(_, value)| holds(value, part)));
-    }
-    let Ok(text) = cell(value) else { return false };
-    // `import --pad-sort-key` adds leading zeros.
-    !text.is_empty()
-        && part.strip_suffix(text.as_bytes()).is_some_and(|padding| padding.iter().all(|byte| *byte == b'0'))
 }
 
 /// Puts a field first in the document, unless the document already has it with that value.

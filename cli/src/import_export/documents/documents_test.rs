@@ -1,9 +1,9 @@
 //! Tests the lines and cells that documents become.
 
 use super::{
-    DocumentArgs,
-    document::Document,
+    DocumentArgs, document,
     formula::could_run,
+    keys::KeyFields,
     table::{COLUMNS_MAX, Table},
 };
 use crate::{failure::describe, import_export::target::Target};
@@ -11,26 +11,35 @@ use indicatif::ProgressBar;
 
 /// Returns the table, the number of escaped cells, and the codes of the documents that failed.
 fn table_of(documents: &[&str], args: &DocumentArgs) -> (String, u64, Vec<&'static str>) {
+    let keyed = Vec::from_iter(documents.iter().map(|document| (&b"k"[..], *document)));
+    table_with(&keyed, [None, None], args)
+}
+
+fn table_with(
+    documents: &[(&[u8], &str)],
+    missing: [Option<&str>; 2],
+    args: &DocumentArgs,
+) -> (String, u64, Vec<&'static str>) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("out.csv");
     let mut target = Target::open(&path, false).unwrap();
     let mut table = Table::new(target.temporary_directory()).unwrap();
     let mut failed = Vec::new();
-    for document in documents {
+    for (key, document) in documents {
         match table.row(document) {
-            Ok(row) => table.push(&row).unwrap(),
+            Ok(row) => table.push(key, &row).unwrap(),
             Err(error) => failed.push(describe(&error).code),
         }
     }
-    let escaped = table.write(&mut target, args, &ProgressBar::hidden()).unwrap();
+    let escaped = table.write(&mut target, missing, args, &ProgressBar::hidden()).unwrap();
     target.finish().unwrap();
     (std::fs::read_to_string(path).unwrap(), escaped, failed)
 }
 
 /// Returns the line of NDJSON, or the code of the failure.
 fn line(key: &[u8], value: &[u8], args: &DocumentArgs) -> String {
-    match Document::new(key, value, args) {
-        Ok(document) => document.text,
+    match document::new(key, value, args) {
+        Ok(document) => document,
         Err(error) => describe(&error).code.to_owned(),
     }
 }
@@ -99,10 +108,23 @@ fn keys_are_added_on_request() {
 }
 
 #[test]
-fn missing_keys_are_noticed() {
-    let key = merganser_client::key("ada", "007").unwrap();
-    for (value, lacks) in [(r#"{"by":{"id":"ada"},"n":7}"#, false), (r#"{"ada":"da","n":70}"#, true)] {
-        let document = Document::new(&key, value.as_bytes(), &DocumentArgs::default()).unwrap();
-        assert_eq!((document.lacks_key, document.lacks_sort_key), (lacks, lacks), "{value}");
-    }
+fn keys_are_added_unless_one_field_holds_them_all() {
+    let table = |documents: &[(&[u8], &str)], no_keys| {
+        let args = DocumentArgs { no_bom: true, no_keys, ..DocumentArgs::default() };
+        let mut fields = KeyFields::new(&args);
+        documents.iter().for_each(|(key, document)| fields.observe(key, document));
+        table_with(documents, fields.missing(), &args).0.replace("\r\n", " ")
+    };
+    let sorted = merganser_client::key("ada", "007").unwrap();
+    assert_eq!(
+        table(&[(&sorted, r#"{"id":"ada","n":7}"#), (b"bob", r#"{"id":"bob"}"#)], false),
+        "id,n ada,7 bob, "
+    );
+    assert!(table(&[(b"ada", r#"{"by":{"id":"ada"}}"#)], false).starts_with("by "));
+    assert_eq!(table(&[(&sorted, r#"{"id":"ada","n":70}"#)], false), "_sort_key,id,n 007,ada,70 ");
+    let by_chance: [(&[u8], &str); 2] = [(b"1", r#"{"a":1,"b":5}"#), (b"2", r#"{"a":5,"b":2}"#)];
+    assert_eq!(table(&by_chance, false), "_key,a,b 1,1,5 2,5,2 ");
+    assert_eq!(table(&by_chance, true), "a,b 1,5 5,2 ");
+    assert_eq!(table(&[(b"007", "7")], false), "_key,value 007,7 ");
+    assert_eq!(table(&[(b"a", r#"{"_key":"x"}"#), (b"\xff", "{}")], false), "_key_,_key_hex,_key a,,x ,ff, ");
 }

@@ -5,8 +5,8 @@
 
 use super::{
     DocumentArgs,
-    document::{as_object, cell},
-    formula,
+    document::{as_object, cell, key_field},
+    formula, keys,
 };
 use crate::{
     failure::Failure,
@@ -14,8 +14,9 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use indicatif::ProgressBar;
+use merganser_client::key_parts;
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     fs::File,
     io::{BufRead as _, BufReader, BufWriter, Seek as _, Write as _},
     path::{Path, PathBuf},
@@ -30,11 +31,16 @@ const NDJSON_HINT: &str = "--format ndjson exports such documents";
 /// The cells that a document has, each with the index of its column.
 type Row = Vec<(usize, String)>;
 
+/// The fields for a row's key and sort key, which are written only if the documents turn out to lack them.
+type KeyCells = [(String, String); 2];
+
 pub(super) struct Table {
     /// The index of each column, in the order of first appearance.
     columns: HashMap<String, usize>,
     header_bytes: usize,
-    /// A line of JSON for each [`Row`].
+    /// The names in all [`KeyCells`], for the key and for the sort key.
+    key_names: [BTreeSet<String>; 2],
+    /// A line of JSON for each [`Row`] and its [`KeyCells`].
     rows: BufWriter<File>,
     directory: PathBuf,
 }
@@ -43,7 +49,13 @@ impl Table {
     /// Creates a table whose rows wait in `directory`. The file has no name, so nothing is left after a crash.
     pub(super) fn new(directory: PathBuf) -> Result<Table> {
         let file = tempfile::tempfile_in(&directory).with_context(|| incomplete(&directory))?;
-        Ok(Table { columns: HashMap::new(), header_bytes: 0, rows: BufWriter::new(file), directory })
+        Ok(Table {
+            columns: HashMap::new(),
+            header_bytes: 0,
+            key_names: Default::default(),
+            rows: BufWriter::new(file),
+            directory,
+        })
     }
 
     /// Converts a document and adds its new columns. An error concerns only this document, and adds none.
@@ -79,16 +91,23 @@ impl Table {
         Ok(row)
     }
 
-    pub(super) fn push(&mut self, row: &[(usize, String)]) -> Result<()> {
-        let mut line = serde_json::to_vec(row)?;
+    pub(super) fn push(&mut self, key: &[u8], row: &[(usize, String)]) -> Result<()> {
+        let (key, sort) = key_parts(key);
+        let key_cells: KeyCells = [key_field(keys::NAMES[0], key), key_field(keys::NAMES[1], sort)];
+        for (names, (name, _)) in self.key_names.iter_mut().zip(&key_cells) {
+            names.insert(name.clone());
+        }
+        let mut line = serde_json::to_vec(&(row, key_cells))?;
         line.push(b'\n');
         self.rows.write_all(&line).with_context(|| incomplete(&self.directory))
     }
 
-    /// Writes the header and the rows. Returns the number of cells that got an apostrophe.
+    /// Writes the header and the rows, after columns for the `missing` keys. Returns the number of cells that got
+    /// an apostrophe.
     pub(super) fn write(
         mut self,
         target: &mut Target,
+        missing: [Option<&str>; 2],
         args: &DocumentArgs,
         bar: &ProgressBar,
     ) -> Result<u64> {
@@ -101,16 +120,35 @@ impl Table {
         if !args.no_bom {
             target.write_bytes(merganser_text::MARK.to_string().as_bytes())?;
         }
-        let width = self.columns.len();
+        let needed = self.key_names.iter().zip(missing).filter(|(_, missing)| missing.is_some());
+        let added = Vec::from_iter(needed.flat_map(|(names, _)| names));
+        let widened = |row: Row, key_cells: &[(String, String)]| {
+            let value_of =
+                |name: &String| key_cells.iter().find(|(other, _)| other == name).map(|(_, value)| value);
+            let first = added.iter().map(|name| value_of(name).cloned().unwrap_or_default()).enumerate();
+            Row::from_iter(first.chain(row.into_iter().map(|(index, text)| (added.len() + index, text))))
+        };
+        let width = added.len() + self.columns.len();
+        let titles = Vec::from_iter(added.iter().map(|&name| (name.clone(), unused(name, &self.columns))));
         let header = self.columns.into_iter().map(|(name, index)| (index, name)).collect();
-        let mut escaped = write_row(target, header, width, args)?;
+        let mut escaped = write_row(target, widened(header, &titles), width, args)?;
         for line in lines {
             let line = line.with_context(|| incomplete(&self.directory))?;
-            escaped += write_row(target, serde_json::from_str(&line)?, width, args)?;
+            let (row, key_cells): (Row, KeyCells) = serde_json::from_str(&line)?;
+            escaped += write_row(target, widened(row, &key_cells), width, args)?;
             bar.inc(1);
         }
         Ok(escaped)
     }
+}
+
+/// Returns the name, with underscores after it if the documents have such a field.
+fn unused(name: &str, columns: &HashMap<String, usize>) -> String {
+    let mut name = name.to_owned();
+    while columns.contains_key(&name) {
+        name.push('_');
+    }
+    name
 }
 
 /// Returns the number of cells that got an apostrophe.

@@ -25,6 +25,7 @@ pub(in crate::import_export) async fn run(args: ExportArgs, global: &Global, out
     let (keyspace, policy) = (args.keyspace.clone(), settings.policy.clone());
     export.target.write(&Header { merganser_export: FORMAT, keyspace, policy })?;
 
+    let mut has_oversized = false;
     while let Some(page) = export.next_page().await? {
         // No request is in flight while lines are written, so a slow reader causes no timeouts.
         for items in page.chunks(args.concurrency.into()) {
@@ -38,6 +39,7 @@ pub(in crate::import_export) async fn run(args: ExportArgs, global: &Global, out
                             .flat_map(|it| &it.value)
                             .any(|it| it.len() > VALUE_BYTES_MAX)
                         {
+                            has_oversized = true;
                             let why = format!("import accepts no value over {VALUE_BYTES_MAX} bytes");
                             let shown = key::shown(&record.key);
                             export
@@ -56,7 +58,14 @@ pub(in crate::import_export) async fn run(args: ExportArgs, global: &Global, out
     }
     let end = End { keys: export.written, failed: export.failures.count };
     export.target.write(&Line::End(end).to_json())?;
-    export.finish(json!({}))
+    let exit = export.finish(json!({}))?;
+    if has_oversized && !args.lossy {
+        output.warn(
+            "  next: use `merganser backup`, or accept with --lossy that these keys cannot be imported",
+        );
+        return Ok(Exit::Error);
+    }
+    Ok(exit)
 }
 
 /// Builds the record of one key, or returns `None` if the key reads as deleted. A [`Failure`] ends the

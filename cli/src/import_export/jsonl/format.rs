@@ -31,7 +31,7 @@ pub(super) struct End {
 }
 
 /// A key and all its versions.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Hash)]
 pub(crate) struct Record {
     pub(crate) key: Bytes,
     /// Siblings, the oldest first; or the states of a replicated type.
@@ -53,7 +53,7 @@ impl Record {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(crate) struct Version {
     /// `None` for a concurrent delete.
     pub(crate) value: Option<Bytes>,

@@ -9,7 +9,7 @@ use crate::{
     failure::{Exit, Failure},
     import_export::{
         ImportArgs, connect_with_retries,
-        load::{Load, Place, Sink},
+        load::{Load, Place, Reader, Sink},
         source::{self, Source},
     },
     json_fields::invalid,
@@ -36,7 +36,14 @@ pub(in crate::import_export) async fn run(args: ImportArgs, global: &Global, out
         keyspace => keyspace?.settings.unwrap_or_default(),
     };
     check_policies(&header.policy, &settings.policy)?;
-    Load::new(&args, &client, settings).run(Box::new(|sink| read(lines, sink)), bar, output).await
+    let (path, progress) = (args.dir.clone(), bar.clone());
+    let again: Reader = Box::new(move |sink| {
+        let mut lines = Lines::new(source::open_with(&path, &progress)?, LINE_BYTES_MAX);
+        self::header(lines.next().transpose()?)?;
+        read(lines, sink)
+    });
+    let again = source::can_be_read_twice(&args.dir).then_some(again);
+    Load::new(&args, &client, settings).run(Box::new(|sink| read(lines, sink)), again, bar, output).await
 }
 
 fn read(lines: Lines<Source>, sink: &mut Sink) -> Result<()> {

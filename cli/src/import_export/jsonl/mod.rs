@@ -15,7 +15,7 @@ pub(super) mod import;
 mod store;
 
 pub(crate) use format::{Record, Version};
-pub(crate) use store::{Mode, Outcome, Store, differs, now_ms, visible};
+pub(crate) use store::{Mode, Outcome, Store, differs, holds_one_value, now_ms, visible};
 
 use crate::{failure, output::Output};
 use merganser_client::proto::{DeleteSemantics, KeyspaceSettings};

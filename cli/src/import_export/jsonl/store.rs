@@ -304,7 +304,7 @@ pub(crate) fn differs() -> anyhow::Error {
     key_exists("the key holds a different value, expiry or content type, which was kept")
 }
 
-fn holds_one_value(settings: &KeyspaceSettings) -> bool {
+pub(crate) fn holds_one_value(settings: &KeyspaceSettings) -> bool {
     matches!(settings.policy.as_str(), "lww" | "atomic")
 }
 

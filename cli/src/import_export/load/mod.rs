@@ -1,42 +1,39 @@
-//! Stores the records of one input, whatever its format, so that the last record of each key wins.
+//! Stores the records of one input, whatever its format.
 //!
 //! ```text
-//!   reader thread ─▶ bounded queue ─▶ batches, with one record of a key at a time ─▶ summary
-//!                                          ▲                                            │
-//!                                          └──────────────── seen keys ◀────────────────┘
+//!   reader thread ─▶ duplicates ─▶ bounded queue ─▶ batches, with one record of a key at a time ─▶ summary
+//!                                                       ▲                                            │
+//!                                                       └──────────────── seen keys ◀────────────────┘
 //! ```
 //!
+//! An input that can be read twice is first only checked, so that a refusal comes before any write.
 //! docs/decisions/import.md gives the reasons for this design.
 
-mod other_keys;
-mod seen;
+mod duplicates;
 mod sink;
 mod summary;
 
-pub(super) use sink::{Parsed, Place, Sink};
+pub(super) use sink::{Parsed, Place, Severity, Sink};
 
 use super::{
     ImportArgs,
-    jsonl::{Mode, Outcome, Record, Store},
+    jsonl::{Mode, Outcome, Record, Store, is_lattice},
 };
 use crate::{
     connect::writer,
-    failure::Exit,
+    failure::{Exit, describe},
     input::{LINES_AHEAD, ReadAhead},
     output::Output,
 };
 use anyhow::Result;
 use bytes::Bytes;
+use duplicates::Duplicates;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use indicatif::ProgressBar;
 use merganser_client::{Client, proto::KeyspaceSettings};
-use seen::Seen;
-use sink::Notes;
-use std::{
-    collections::{HashMap, VecDeque, hash_map::Entry},
-    sync::atomic::AtomicBool,
-};
-use summary::Summary;
+use sink::Note;
+use std::collections::{HashMap, VecDeque, hash_map::Entry};
+use summary::{Seen, Summary};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 /// The default number of records in flight.
@@ -57,18 +54,17 @@ pub(super) struct Load {
     pub(super) failures_in_row_max: u64,
     /// The names of the files that places refer to.
     pub(super) files: Vec<String>,
-    /// The end of the warning about duplicates.
-    pub(super) duplicates_hint: String,
-    fails_on_warning: bool,
-    /// Whether a key that exists in another spelling causes only a warning.
-    pub(super) allows_other_keys: bool,
-    has_found_other_key: AtomicBool,
+    /// The options by which records that share a key would get different keys.
+    pub(super) key_remedies: Vec<String>,
+    /// Whether records of one key may differ, because the last is to win or their states are merged.
+    allows_duplicates: bool,
+    accepts_warnings: bool,
 }
 
 /// A record that has been read, or the reason why it cannot be stored.
 struct Item {
     place: Place,
-    record: Result<Parsed>,
+    record: Result<Record>,
     memory: OwnedSemaphorePermit,
 }
 
@@ -76,13 +72,19 @@ struct Item {
 struct Pending {
     place: Place,
     record: Record,
-    other_keys: Vec<Bytes>,
     /// What became of the key's earlier records. It is known once it is this record's turn.
     earlier: Option<Seen>,
     _memory: OwnedSemaphorePermit,
 }
 
-type Ended = oneshot::Receiver<(Notes, Result<()>)>;
+/// What is known of an input at its end.
+struct Reading {
+    notes: Vec<Note>,
+    /// The number of records that only repeat an earlier one.
+    repeats: u64,
+    /// An error if the input was not handled to its end.
+    result: Result<()>,
+}
 
 impl Load {
     pub(super) fn new(args: &ImportArgs, client: &Client, settings: KeyspaceSettings) -> Load {
@@ -90,6 +92,7 @@ impl Load {
         let keys = writer(client, &args.keyspace, &args.write).with_session();
         Load {
             is_blind: args.blind,
+            allows_duplicates: args.last_wins || (is_lattice(&settings.policy) && !args.overwrite),
             store: Store {
                 keys,
                 settings,
@@ -101,22 +104,85 @@ impl Load {
             concurrency: args.concurrency.unwrap_or(CONCURRENCY_DEFAULT).into(),
             failures_in_row_max: u64::MAX,
             files: Vec::new(),
-            duplicates_hint: String::new(),
-            fails_on_warning: args.fail_on_warning,
-            allows_other_keys: false,
-            has_found_other_key: AtomicBool::new(false),
+            key_remedies: Vec::new(),
+            accepts_warnings: args.accept_warnings,
         }
     }
 
-    pub(super) async fn run(self, reader: Reader, bar: ProgressBar, output: Output) -> Result<Exit> {
-        let (items, ended) = start(reader)?;
-        let mut summary = Summary::new(&self.store, &self.duplicates_hint, self.files.clone(), bar, output)?;
-        let (notes, read) = match self.store_all(items, &mut summary).await {
+    /// `again` reads the same input as `reader`, if that is possible.
+    pub(super) async fn run(
+        self,
+        mut reader: Reader,
+        again: Option<Reader>,
+        bar: ProgressBar,
+        output: Output,
+    ) -> Result<Exit> {
+        let mut summary = Summary::new(
+            self.store.is_preview,
+            self.accepts_warnings,
+            self.files.clone(),
+            bar.clone(),
+            output,
+        )?;
+        let can_refuse = !self.accepts_warnings || !self.allows_duplicates;
+        if let Some(again) = again.filter(|_| can_refuse && !self.store.is_preview) {
+            bar.set_message("checking");
+            let reading = self.check(reader, &mut summary).await?;
+            if summary.has_failures() || summary.refuses(&reading.notes) {
+                return summary.finish_refused(reading);
+            }
+            bar.reset();
+            reader = again;
+        }
+        let (items, ended) = self.start(reader)?;
+        let reading = match self.store_all(items, &mut summary).await {
             Ok(()) => ended.await?,
             // The reader may be waiting for standard input, so its end is not awaited.
-            Err(error) => (Notes::default(), Err(error)),
+            Err(error) => Reading { notes: Vec::new(), repeats: 0, result: Err(error) },
         };
-        summary.finish(notes, read, self.fails_on_warning)
+        summary.finish(reading)
+    }
+
+    /// Reads the input without storing it, and reports its duplicates. Any other record that fails does so alone.
+    async fn check(&self, reader: Reader, summary: &mut Summary) -> Result<Reading> {
+        let (mut items, ended) = self.start(reader)?;
+        while let Some(Item { place, record, .. }) = items.recv().await {
+            if let Err(error) = record
+                && describe(&error).code == duplicates::CODE
+            {
+                summary.fail(place, None, &error);
+            }
+        }
+        Ok(ended.await?)
+    }
+
+    fn start(&self, reader: Reader) -> Result<(mpsc::Receiver<Item>, oneshot::Receiver<Reading>)> {
+        let mut hint = "add --last-wins to keep only the last record of each key".to_owned();
+        if !self.key_remedies.is_empty() {
+            hint += &format!("; to keep all, {}", self.key_remedies.join(", or "));
+        }
+        let mut duplicates = Duplicates::new((!self.allows_duplicates).then_some(hint))?;
+        let (sender, items) = mpsc::channel(LINES_AHEAD);
+        let (end, ended) = oneshot::channel();
+        let ahead = ReadAhead::new();
+        std::thread::Builder::new().name("input".into()).spawn(move || {
+            let mut deliver = |place, parsed: Result<Parsed>| {
+                let admitted = match parsed {
+                    Ok(parsed) => duplicates.admit(parsed)?,
+                    Err(error) => Some(Err(error)),
+                };
+                let Some(record) = admitted else { return Ok(()) };
+                let memory = ahead.reserve(record.as_ref().map_or(0, Record::size_bytes))?;
+                sender
+                    .blocking_send(Item { place, record, memory })
+                    .map_err(|_| anyhow::anyhow!("the import has stopped"))
+            };
+            let mut sink = Sink::new(&mut deliver);
+            let result = reader(&mut sink);
+            let notes = sink.finish();
+            let _ = end.send(Reading { notes, repeats: duplicates.repeats, result });
+        })?;
+        Ok((items, ended))
     }
 
     async fn store_all(&self, mut items: mpsc::Receiver<Item>, summary: &mut Summary) -> Result<()> {
@@ -138,10 +204,7 @@ impl Load {
                 biased;
                 Some((batch, outcomes)) = running.next() => {
                     for (pending, outcome) in std::iter::zip(batch, outcomes) {
-                        let Pending { place, record, earlier, other_keys, .. } = pending;
-                        if outcome.is_ok() {
-                            summary.warn_of_other_keys(place, &other_keys);
-                        }
+                        let Pending { place, record, earlier, .. } = pending;
                         summary.count(place, &record, earlier, outcome)?;
                         turns.finish(&record.key);
                     }
@@ -151,9 +214,7 @@ impl Load {
             }
             for Item { place, record, memory } in arrived.drain(..) {
                 match record {
-                    Ok(Parsed { record, other_keys }) => {
-                        turns.add(Pending { place, record, other_keys, earlier: None, _memory: memory })
-                    }
+                    Ok(record) => turns.add(Pending { place, record, earlier: None, _memory: memory }),
                     Err(error) => summary.fail(place, None, &error),
                 }
             }
@@ -163,15 +224,9 @@ impl Load {
         }
     }
 
-    async fn store(&self, mut batch: Vec<Pending>) -> (Vec<Pending>, Vec<Result<Outcome>>) {
+    async fn store(&self, batch: Vec<Pending>) -> (Vec<Pending>, Vec<Result<Outcome>>) {
         let mut records = Vec::new();
-        let mut refusals = Vec::new();
-        let checks = other_keys::check(self, &mut batch).await;
-        for (index, (Pending { record, earlier, .. }, check)) in batch.iter().zip(checks).enumerate() {
-            if let Err(error) = check {
-                refusals.push((index, error));
-                continue;
-            }
+        for Pending { record, earlier, .. } in &batch {
             let mode = match earlier {
                 Some(Seen::Stored | Seen::Unchanged | Seen::Superseded) => Mode::OverEarlier,
                 None if self.is_blind => Mode::Blind,
@@ -179,10 +234,7 @@ impl Load {
             };
             records.push((record.clone(), mode));
         }
-        let mut outcomes = self.store.store(records).await;
-        for (index, error) in refusals {
-            outcomes.insert(index, Err(error));
-        }
+        let outcomes = self.store.store(records).await;
         (batch, outcomes)
     }
 }
@@ -217,22 +269,4 @@ impl Turns {
             None => _ = self.waiting.remove(key),
         }
     }
-}
-
-fn start(reader: Reader) -> Result<(mpsc::Receiver<Item>, Ended)> {
-    let (sender, items) = mpsc::channel(LINES_AHEAD);
-    let (end, ended) = oneshot::channel();
-    let ahead = ReadAhead::new();
-    std::thread::Builder::new().name("input".into()).spawn(move || {
-        let mut deliver = |place, record: Result<Parsed>| {
-            let memory = ahead.reserve(record.as_ref().map_or(0, |parsed| parsed.record.size_bytes()))?;
-            sender
-                .blocking_send(Item { place, record, memory })
-                .map_err(|_| anyhow::anyhow!("the import has stopped"))
-        };
-        let mut sink = Sink::new(&mut deliver);
-        let read = reader(&mut sink);
-        let _ = end.send((sink.notes, read));
-    })?;
-    Ok((items, ended))
 }

@@ -1,20 +1,22 @@
 //! Counts the outcomes of an import, and reports them.
 //!
-//! Each record is counted once: as a failure, as a duplicate if a later record has its key, or else under the
+//! Each record is counted once: as a failure, as a duplicate if another record wins its key, or else under the
 //! outcome for its key.
 
 use super::{
-    seen::{IN_MEMORY_BYTES_MAX, Seen, SeenKeys},
-    sink::{Note, Notes, Place},
+    Reading,
+    sink::{Note, Place},
 };
 use crate::{
     failure::{Exit, describe},
-    import_export::jsonl::{Failures, Outcome, Record, Store, differs, is_lattice},
+    import_export::{
+        jsonl::{Failures, Outcome, Record, differs},
+        key_table::{IN_MEMORY_BYTES_MAX, KeyTable, NO_TEMPORARY_FILE},
+    },
     key,
     output::{Output, time},
 };
 use anyhow::{Context as _, Result};
-use bytes::Bytes;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use std::{
@@ -28,20 +30,33 @@ const SAMPLES_MAX: usize = 3;
 const SAMPLE_CHARS_MAX: usize = 200;
 /// After how many records the progress bar gets new counts.
 const PROGRESS_STEP: u64 = 100;
-const NO_TEMPORARY_FILE: &str =
-    "failed to keep the list of imported keys in the temporary directory (TMPDIR)";
-const OTHER_KEYS: &str = "a key also exists in another spelling; delete that one if it is the same record";
+
+/// The outcome for a key, after its records so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Seen {
+    Stored,
+    Unchanged,
+    Superseded,
+    Expired,
+    /// The key holds another value, which a later record may still turn out to have.
+    Differs,
+    /// The key differs, and that has been reported.
+    Reported,
+}
+
+const ALL: [Seen; 6] =
+    [Seen::Stored, Seen::Unchanged, Seen::Superseded, Seen::Expired, Seen::Differs, Seen::Reported];
 
 pub(super) struct Summary {
-    seen: SeenKeys,
+    /// For each key, the index of its outcome in [`ALL`].
+    seen: KeyTable<1>,
     /// The place and key of each record that differed from its key's value, as lines of JSON. These fail only
     /// at the end, because in a repeated import the key may hold the value of a later record.
     differing: BufWriter<SpooledTempFile>,
     /// The number of keys for each [`Seen`].
-    keys: [u64; Seen::Reported as usize + 1],
-    duplicates: Option<Note>,
-    duplicates_message: String,
-    other_keys: Option<Note>,
+    keys: [u64; ALL.len()],
+    duplicates: u64,
+    accepts_warnings: bool,
     failures: Failures,
     pub(super) failures_in_row: u64,
     records: u64,
@@ -55,26 +70,22 @@ pub(super) struct Summary {
 
 impl Summary {
     pub(super) fn new(
-        store: &Store,
-        duplicates_hint: &str,
+        is_preview: bool,
+        accepts_warnings: bool,
         files: Vec<String>,
         bar: ProgressBar,
         output: Output,
     ) -> Result<Summary> {
         Ok(Summary {
-            seen: SeenKeys::new(IN_MEMORY_BYTES_MAX)?,
+            seen: KeyTable::new(IN_MEMORY_BYTES_MAX)?,
             differing: BufWriter::new(SpooledTempFile::new(IN_MEMORY_BYTES_MAX)),
             keys: Default::default(),
-            duplicates: None,
-            duplicates_message: match is_lattice(&store.settings.policy) && !store.overwrite {
-                true => "an earlier record has the same key; their states are merged".to_owned(),
-                false => format!("an earlier record has the same key; the later one wins{duplicates_hint}"),
-            },
-            other_keys: None,
+            duplicates: 0,
+            accepts_warnings,
             failures: Failures::default(),
             failures_in_row: 0,
             records: 0,
-            samples: store.is_preview.then(Vec::new),
+            samples: is_preview.then(Vec::new),
             files,
             began: Instant::now(),
             bar,
@@ -84,7 +95,7 @@ impl Summary {
 
     /// Returns what became of the key's earlier records, if it has any that did not fail.
     pub(super) fn earlier(&mut self, key: &[u8]) -> Result<Option<Seen>> {
-        self.seen.get(key).context(NO_TEMPORARY_FILE)
+        Ok(self.seen.get(key)?.map(|[index]| ALL[usize::from(index)]))
     }
 
     pub(super) fn count(
@@ -106,7 +117,7 @@ impl Summary {
                 return Ok(());
             }
         };
-        self.seen.set(&record.key, seen).context(NO_TEMPORARY_FILE)?;
+        self.seen.set(&record.key, [seen as u8])?;
         if seen == Seen::Differs {
             writeln!(self.differing, "{}", json!([place, hex::encode(&record.key)]))
                 .context(NO_TEMPORARY_FILE)?;
@@ -114,7 +125,7 @@ impl Summary {
         self.keys[seen as usize] += 1;
         if let Some(earlier) = earlier {
             self.keys[earlier as usize] -= 1;
-            count_in(&mut self.duplicates, &self.duplicates_message, place);
+            self.duplicates += 1;
         }
         if let Some(samples) = &mut self.samples {
             // Records finish in any order.
@@ -127,15 +138,13 @@ impl Summary {
         Ok(())
     }
 
-    /// Reports the other spellings of a record's key that hold a value.
-    pub(super) fn warn_of_other_keys(&mut self, place: Place, keys: &[Bytes]) {
-        for other in keys {
-            let line =
-                format!("warning: {}: the key also exists as {}", self.shown(place), key::shown(other));
-            // The JSON summary has only their number.
-            self.bar.suspend(|| self.output.warn(line));
-            count_in(&mut self.other_keys, OTHER_KEYS, place);
-        }
+    pub(super) fn has_failures(&self) -> bool {
+        self.failures.count > 0
+    }
+
+    /// Returns whether there is a warning that the user has not accepted.
+    pub(super) fn refuses(&self, notes: &[Note]) -> bool {
+        !self.accepts_warnings && notes.iter().any(Note::is_warning)
     }
 
     pub(super) fn fail(&mut self, place: Place, key: Option<&[u8]>, error: &anyhow::Error) {
@@ -178,38 +187,42 @@ impl Summary {
         for line in BufReader::new(file.get_mut()).lines() {
             let (place, digits): (Place, String) = serde_json::from_str(&line?)?;
             let key = hex::decode(digits)?;
-            if self.seen.get(&key)? == Some(Seen::Differs) {
-                self.seen.set(&key, Seen::Reported)?;
+            if self.earlier(&key)? == Some(Seen::Differs) {
+                self.seen.set(&key, [Seen::Reported as u8])?;
                 self.fail(place, Some(&key), &differs());
             }
         }
         Ok(())
     }
 
-    /// Prints the summary. `read` is an error if the input was not handled to its end.
-    pub(super) fn finish(
-        mut self,
-        mut notes: Notes,
-        read: Result<()>,
-        fails_on_warning: bool,
-    ) -> Result<Exit> {
+    /// Prints the summary of an import that the check of its input has stopped.
+    pub(super) fn finish_refused(self, reading: Reading) -> Result<Exit> {
+        let result =
+            reading.result.and(Err(anyhow::anyhow!("the input is refused, and nothing was written")));
+        self.finish(Reading { result, repeats: 0, ..reading })
+    }
+
+    /// Prints the summary.
+    pub(super) fn finish(mut self, Reading { notes, repeats, result }: Reading) -> Result<Exit> {
         self.bar.finish_and_clear();
         let output = self.output;
-        let read = read.and(self.fail_differing().context(NO_TEMPORARY_FILE));
-        let incomplete = read.err().map(|error| describe(&error));
-        let duplicates = self.duplicates.as_ref().map_or(0, |note| note.count);
-        notes.extend(self.duplicates.take());
-        notes.extend(self.other_keys.take());
-        for Note { message, count, first } in &notes {
-            let more = if *count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-            output.note(format!("warning: {}{more}: {message}", self.shown(*first)));
+        let result = result.and(self.fail_differing().context(NO_TEMPORARY_FILE));
+        let incomplete = result.err().map(|error| describe(&error));
+        let duplicates = self.duplicates + repeats;
+        for note in &notes {
+            let more = if note.count > 1 { format!(" and {} more", note.count - 1) } else { String::new() };
+            output.note(format!("{}: {}{more}: {}", note.label(), self.shown(note.first), note.message));
+        }
+        let is_refused = self.refuses(&notes);
+        if is_refused {
+            output.note("  next: a warning means that data may be missing or altered; correct its cause, or add --accept-warnings");
         }
         let [stored, equal, superseded, expired] =
             [Seen::Stored, Seen::Unchanged, Seen::Superseded, Seen::Expired]
                 .map(|seen| self.keys[seen as usize]);
         if superseded > 0 {
             output.note(format!(
-                "warning: {superseded} of the unchanged keys have later changes, which a merge does not undo; \
+                "note: {superseded} of the unchanged keys have later changes, which a merge does not undo; \
                  to take them back to the exported state, add --overwrite"
             ));
         }
@@ -219,11 +232,10 @@ impl Summary {
                 output.note(format!("  next: {}", report.hint));
             }
         }
-        let is_refused = fails_on_warning && (!notes.is_empty() || superseded > 0);
-        if is_refused {
-            output.note("merganser: the import has warnings, and --fail-on-warning is given");
-        }
-        let warnings = Vec::from_iter(notes.iter().map(|note| self.with_file(note.first, json!(note))));
+        let listed = |are_warnings: bool| {
+            let notes = notes.iter().filter(|note| note.is_warning() == are_warnings);
+            Vec::from_iter(notes.map(|note| self.with_file(note.first, json!(note))))
+        };
         let (unchanged, failed) = (equal + superseded, self.failures.count);
         let seconds = self.began.elapsed().as_secs_f64();
         let samples = Vec::from_iter(
@@ -253,19 +265,14 @@ impl Summary {
                     "failed": self.failures.listed,
                     "failed_count": failed,
                     "incomplete": incomplete.as_ref().map(|report| &report.message),
-                    "warnings": warnings,
+                    "warnings": listed(true),
+                    "notes": listed(false),
                     "dry_run": self.samples.is_some(),
                 })
             },
         )?;
         Ok(if failed == 0 && incomplete.is_none() && !is_refused { Exit::Ok } else { Exit::Error })
     }
-}
-
-fn count_in(note: &mut Option<Note>, message: &str, place: Place) {
-    let note = note.get_or_insert_with(|| Note { message: message.into(), count: 0, first: place });
-    note.count += 1;
-    note.first = note.first.min(place);
 }
 
 /// Shows a record as it would be stored.

@@ -41,8 +41,9 @@ pub(crate) struct RecordArgs {
     /// The offset from UTC of the times in --expires that have none, such as +00:00 or -05:00.
     #[arg(long, value_name = "OFFSET", requires = "expires", allow_hyphen_values = true, value_parser = expiry::offset_minutes)]
     pub(super) utc_offset: Option<i16>,
-    #[command(flatten)]
-    pub(super) source: super::source_args::SourceArgs,
+    /// JSON: the files are the pages of one listing, in their order [default: each must be complete by itself].
+    #[arg(long)]
+    pub(super) pages: bool,
     /// The character encoding, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16].
     #[arg(long, value_name = "NAME", value_parser = super::text::encoding)]
     pub(super) encoding: Option<&'static Encoding>,
@@ -76,7 +77,7 @@ pub(super) enum Format {
     Dynamodb,
     /// The output of `mongoexport`.
     Mongodb,
-    /// The answer to `_all_docs?include_docs=true`.
+    /// The answer to `_all_docs?include_docs=true`, or a file of `couchbackup` or `pouchdb-dump`.
     Couchdb,
     /// The output of `etcdctl get -w json`.
     Etcd,
@@ -89,8 +90,7 @@ impl RecordArgs {
     pub(crate) fn flags(&self) -> Vec<(&'static str, bool)> {
         let mut flags = vec![
             ("--format", self.format.is_some()),
-            ("--keys-as-written", self.source.keys_as_written),
-            ("--pages", self.source.pages),
+            ("--pages", self.pages),
             ("--split-key", self.split_key.is_some()),
             ("--encoding", self.encoding.is_some()),
         ];

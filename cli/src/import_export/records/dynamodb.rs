@@ -7,7 +7,8 @@ use super::{
     quoted,
 };
 use crate::import_export::{
-    load::Parsed,
+    jsonl::Record,
+    load::Severity::Info,
     source::{Source, peek},
 };
 use anyhow::Result;
@@ -42,7 +43,7 @@ pub(super) fn refuse_other_tables(envelope: &str, path: &str) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn record(object: Object, mapping: &Mapping, note: Note) -> Result<Parsed> {
+pub(super) fn record(object: Object, mapping: &Mapping, note: Note) -> Result<Record> {
     // An export to S3 wraps each item, and a scan does not.
     let item = match object.fields.as_slice() {
         [(name, item)] if name == "Item" => Object::parse(item)?,
@@ -60,10 +61,10 @@ pub(super) fn record(object: Object, mapping: &Mapping, note: Note) -> Result<Pa
     let mut plain = Plain::default();
     plain.push_map(&item)?;
     if plain.has_set {
-        note("a set is stored as a JSON array");
+        note(Info, "a set is stored as a JSON array");
     }
     if plain.has_binary {
-        note("a binary attribute is stored as a JSON string in base64");
+        note(Info, "a binary attribute is stored as a JSON string in base64");
     }
     let binary = item.fields.iter().filter(|(_, typed)| typed.starts_with(r#"{"B":"#));
     let binary = Vec::from_iter(binary.map(|(name, _)| name.as_ref()));

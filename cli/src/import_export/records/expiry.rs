@@ -9,7 +9,10 @@ use super::{
     mapping::{Note, unwrapped},
     quoted, spelling,
 };
-use crate::import_export::jsonl::now_ms;
+use crate::import_export::{
+    jsonl::now_ms,
+    load::Severity::{Info, WarningIfAll},
+};
 use anyhow::Result;
 use merganser_core::model::catalog::TTL_MS_MAX;
 use std::borrow::Cow;
@@ -25,14 +28,13 @@ const DYNAMODB_AGE_MS_MAX: u64 = (5 * 365 + 1) * 86_400_000;
 
 const MISSING: &str = "a record lacks the field of --expires, and never expires";
 const DYNAMODB_IGNORES: &str = "DynamoDB expires only by a top-level number of Unix seconds, at most five years ago, so an item \
-    is stored without expiry; --expires-any-form reads other times too";
-const MONGODB_IGNORES: &str = "MongoDB expires only by a date, so a document is stored without expiry; \
-    --expires-any-form reads other times too";
+    is stored without expiry";
+const MONGODB_IGNORES: &str = "MongoDB expires only by a date, so a document is stored without expiry";
 
 /// Returns the time of expiry in Unix milliseconds, or `None` for never.
 pub(super) fn of(document: &Object, name: &str, args: &RecordArgs, note: Note) -> Result<Option<u64>> {
     let field = document.find(name)?;
-    let (at_ms, ignored) = match args.format.filter(|_| !args.source.expires_any_form) {
+    let (at_ms, ignored) = match args.format {
         // DynamoDB adds no duration, so with --expires-after the field is not its TTL attribute.
         Some(Format::Dynamodb) if args.expires_after.is_none() => {
             (document.get(name)?.and_then(dynamodb_time_ms), Some(DYNAMODB_IGNORES))
@@ -42,9 +44,9 @@ pub(super) fn of(document: &Object, name: &str, args: &RecordArgs, note: Note) -
     };
     let Some(at_ms) = at_ms else {
         match (field, ignored) {
-            (None, _) => note(MISSING),
+            (None, _) => note(WarningIfAll, MISSING),
             (Some("null" | "0" | r#""""#), _) | (_, None) => {}
-            (_, Some(message)) => note(message),
+            (_, Some(message)) => note(WarningIfAll, message),
         }
         return Ok(None);
     };
@@ -52,7 +54,7 @@ pub(super) fn of(document: &Object, name: &str, args: &RecordArgs, note: Note) -
     // A time before 1970 has passed like any other.
     let at_ms = at_ms.saturating_add(after_ms).max(1) as u64;
     if at_ms >= now_ms() + TTL_MS_MAX {
-        note("a record that expires in more than a hundred years is stored without expiry");
+        note(Info, "a record that expires in more than a hundred years is stored without expiry");
         return Ok(None);
     }
     Ok(Some(at_ms))

@@ -1,10 +1,10 @@
 //! Reads the files of one command in their order, each with its own format, encoding and header.
 
-use super::{Input, args::Format, dynamodb_export, mapping::Mapping, pages::Pages};
+use super::{Input, args::Format, couchdb::Revisions, dynamodb_export, mapping::Mapping, pages::Pages};
 use crate::{
     failure::Failure,
     import_export::{
-        load::{Place, Sink},
+        load::{Place, Severity::Warning, Sink},
         source,
     },
     input::is_dash,
@@ -24,6 +24,7 @@ impl fmt::Display for Unreadable {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct File {
     pub(super) path: PathBuf,
     /// The number of its records, if a manifest gives it.
@@ -38,6 +39,7 @@ impl File {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Files {
     files: Vec<File>,
     /// Whether messages name the file, which they do unless the command names a single one.
@@ -81,6 +83,10 @@ impl Files {
         self.files.iter().map(|file| file.path.display().to_string()).collect()
     }
 
+    pub(super) fn can_be_read_twice(&self) -> bool {
+        self.files.iter().all(|file| file.missing.is_some() || source::can_be_read_twice(&file.path))
+    }
+
     /// Opens a file. Returns `None` if there is nothing to read.
     pub(super) fn open(&self, index: usize) -> Result<Option<Input>> {
         let Some(File { path, missing: None, .. }) = self.files.get(index) else { return Ok(None) };
@@ -96,25 +102,26 @@ impl Files {
     }
 
     /// Reads all files. The caller opens the first, so that a wrong option fails before the import begins.
-    pub(super) fn read(self, mut first: Option<Input>, sink: &mut Sink) -> Result<()> {
-        let mut pages = Pages::default();
+    pub(super) fn read(&self, mut first: Option<Input>, sink: &mut Sink) -> Result<()> {
+        let (mut pages, mut revisions) = (Pages::default(), Revisions::new()?);
         for (index, file) in self.files.iter().enumerate() {
             sink.file = self.are_named.then_some(index);
             let sent_before = sink.sent;
             let input = if index == 0 { first.take() } else { self.open(index)? };
             if let Some(input) = input {
-                let read = if self.mapping.args.source.pages {
-                    input.read_part(&mut pages, sink)
+                let read = if self.mapping.args.pages {
+                    input.read_part(&mut pages, &mut revisions, sink)
                 } else {
-                    input.read(sink)
+                    input.read(&mut revisions, sink)
                 };
                 self.named(index, read)?;
             }
             if let Some(message) = file.missing {
-                sink.note(Place::line(1), message);
+                sink.note(Place::line(1), Warning, message);
             } else if file.records.is_some_and(|records| records != sink.sent - sent_before) {
                 sink.note(
                     Place::line(1),
+                    Warning,
                     "the file does not have the number of items that the manifest gives",
                 );
             }

@@ -12,7 +12,7 @@ use crate::{
     failure::Failure,
     import_export::{
         jsonl::{Record, Version},
-        load::Parsed,
+        load::Severity::{self, Info},
         refuse_flags,
     },
 };
@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 const JSON: &str = "application/json";
 
-/// Adds a warning about the current record to the summary.
-pub(super) type Note<'a> = &'a mut dyn FnMut(&str);
+/// Adds a message about the current record to the summary.
+pub(super) type Note<'a> = &'a mut dyn FnMut(Severity, &str);
 
 #[derive(Clone)]
 pub(super) struct Mapping {
@@ -55,19 +55,14 @@ impl Mapping {
         Ok(Mapping { args, prefix: prefix.into(), sort_order: Arc::default() })
     }
 
-    /// Like [`Mapping::parse`], for a row of a table, whose key has no other spellings.
-    pub(super) fn document(&self, document: &Object, binary: &[&str], note: Note) -> Result<Record> {
-        Ok(self.parse(document, binary, note)?.record)
-    }
-
     /// Converts a record that has fields. Those in `binary` hold bytes in base64.
-    pub(super) fn parse(&self, document: &Object, binary: &[&str], note: Note) -> Result<Parsed> {
+    pub(super) fn parse(&self, document: &Object, binary: &[&str], note: Note) -> Result<Record> {
         let args = &self.args;
         let name = args.key.as_deref().unwrap_or_default();
         let field = required(document, name)?;
         let (written, _) = key_part(field, name, binary, args, note)?;
-        let keys = spelling::all(field, written, false, args)?;
-        let sorts = self.sort_keys(document, binary, note)?;
+        let key = spelling::of(field, written, false, args)?;
+        let sort = self.sort_key(document, binary, note)?;
         let (value, content_type) = match &args.value {
             None => (document.text.as_bytes().to_vec(), JSON),
             Some(name) => match required(document, name)? {
@@ -82,41 +77,26 @@ impl Mapping {
                 expiry::of(document, name, args, note).with_context(|| format!("field {}", quoted(name)))?;
         }
         let version = Version { value: Some(value.into()), content_type: content_type.into(), expires_at_ms };
-        let record = self.record(&keys[0], &sorts[0], version)?;
-        let mut other_keys = Vec::new();
-        for key in &keys {
-            for sort in &sorts {
-                // No import has stored a spelling that is not a valid key.
-                if (key, sort) != (&keys[0], &sorts[0])
-                    && let Ok(other) = self.record(key, sort, Version::default())
-                    && !other_keys.contains(&other.key)
-                {
-                    other_keys.push(other.key);
-                }
-            }
-        }
-        Ok(Parsed { record, other_keys })
+        self.record(&key, &sort, version)
     }
 
-    /// Returns the sort key, which is empty if there is none, followed by its other spellings.
-    fn sort_keys(&self, document: &Object, binary: &[&str], note: Note) -> Result<Vec<Vec<u8>>> {
+    /// Returns the sort key, which is empty if there is none.
+    fn sort_key(&self, document: &Object, binary: &[&str], note: Note) -> Result<Vec<u8>> {
         let args = &self.args;
-        let Some(name) = &args.sort_key else { return Ok(vec![Vec::new()]) };
+        let Some(name) = &args.sort_key else { return Ok(Vec::new()) };
         let field = required(document, name)?;
         let (written, is_number) = key_part(field, name, binary, args, note)?;
-        let sorts = spelling::all(field, written, args.pad_sort_key.is_some(), args)?;
+        let sort = spelling::of(field, written, args.pad_sort_key.is_some(), args)?;
         if let Some(digits) = args.pad_sort_key {
-            let mut all = vec![padded(&sorts[0], digits.into())?];
-            all.extend(sorts[1..].iter().filter_map(|sort| padded(sort, digits.into()).ok()));
-            return Ok(all);
+            return padded(&sort, digits.into());
         }
         if is_number {
-            note(sort_order::NUMBERS);
+            note(Info, sort_order::NUMBERS);
         } else if args.format != Some(Format::Dynamodb) {
             // The strings of DynamoDB keep the order that they had there.
-            self.sort_order.check(&sorts[0], note);
+            self.sort_order.check(&sort, note);
         }
-        Ok(sorts)
+        Ok(sort)
     }
 
     /// Converts a record that is only a key and a value.
@@ -171,12 +151,12 @@ fn key_part(
     } else if text.starts_with('"') {
         let text = json::string(text)?;
         if text.trim() != text {
-            note("a key begins or ends with white space, which is kept");
+            note(Info, "a key begins or ends with white space, which is kept");
         }
         text.as_bytes().to_vec()
     } else if json::is_number(text) {
         if text.contains(['.', 'e', 'E']) && !spelling::is_typed(field, args) {
-            note("a number in a key is used as it is written, so 1.0 and 1 are different keys");
+            note(Info, "a number in a key is used as it is written, so 1.0 and 1 are different keys");
         }
         text.as_bytes().to_vec()
     } else {

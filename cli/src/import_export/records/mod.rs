@@ -9,6 +9,7 @@
 //! A record stays JSON text all the way, and no number is ever parsed for a value, so none can be rounded.
 
 mod args;
+mod couchdb;
 mod dynamodb;
 mod dynamodb_export;
 mod expiry;
@@ -18,7 +19,6 @@ mod json_stream;
 mod mapping;
 mod pages;
 mod sort_order;
-mod source_args;
 mod spelling;
 mod systems;
 mod table;
@@ -36,7 +36,7 @@ pub(super) use args::RecordArgs;
 
 use super::{
     ImportArgs, connect_with_retries,
-    load::{Load, Sink},
+    load::{Load, Reader, Sink},
     refuse_flags,
     source::Source,
 };
@@ -47,6 +47,7 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use args::Format;
+use couchdb::Revisions;
 use mapping::Mapping;
 use pages::Pages;
 use std::path::Path;
@@ -75,19 +76,17 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
     let mut load = Load::new(&args, &client, settings);
     load.store.sets_expiry = args.records.expires.is_some();
     load.failures_in_row_max = FAILURES_IN_ROW_MAX;
-    load.allows_other_keys = args.records.source.keys_as_written;
     load.files = files.names();
-    let mut remedies = Vec::new();
     if args.records.key.is_some() && args.records.sort_key.is_none() && args.records.split_key.is_none() {
-        remedies.push("add --sort-key FIELD".to_owned());
+        load.key_remedies.push("add --sort-key FIELD".to_owned());
     }
     if let (Some(Input::Table(table)), [_]) = (&first, paths.as_slice()) {
-        remedies.push(table.by_line_hint());
+        load.key_remedies.push(table.by_line_hint());
     }
-    if !remedies.is_empty() {
-        load.duplicates_hint = format!("; to keep both, {}", remedies.join(", or "));
-    }
-    load.run(Box::new(|sink| files.read(first, sink)), bar, output).await
+    let same = files.clone();
+    let again: Reader = Box::new(move |sink| same.read(same.open(0)?, sink));
+    let again = files.can_be_read_twice().then_some(again);
+    load.run(Box::new(move |sink| files.read(first, sink)), again, bar, output).await
 }
 
 impl Input {
@@ -105,17 +104,19 @@ impl Input {
     }
 
     /// Reads an input that must be complete by itself.
-    fn read(self, sink: &mut Sink) -> Result<()> {
+    fn read(self, revisions: &mut Revisions, sink: &mut Sink) -> Result<()> {
         let mut pages = Pages::default();
-        self.read_part(&mut pages, sink)?;
+        self.read_part(&mut pages, revisions, sink)?;
         pages.finish(sink);
         Ok(())
     }
 
-    fn read_part(self, pages: &mut Pages, sink: &mut Sink) -> Result<()> {
+    fn read_part(self, pages: &mut Pages, revisions: &mut Revisions, sink: &mut Sink) -> Result<()> {
         match self {
             Input::Table(table) => table.read(sink),
-            Input::Json(text, format, mapping) => systems::read(text, format, &mapping, pages, sink),
+            Input::Json(text, format, mapping) => {
+                systems::read(text, format, &mapping, pages, revisions, sink)
+            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Notices when the object around the records says that some are missing.
 
 use super::json::Object;
-use crate::import_export::load::{Place, Sink};
+use crate::import_export::load::{Place, Severity::Warning, Sink};
 use anyhow::Result;
 
 const MORE: &str = "the export says that its source has more records than it holds";
@@ -55,11 +55,11 @@ impl Pages {
         let number = |name: &str| get(name).and_then(|digits| digits.parse::<u64>().ok()).unwrap_or(0);
         self.records += records;
         if has("error") {
-            sink.note(place, ERROR);
+            sink.note(place, Warning, ERROR);
         }
         // DynamoDB counts the items of each page, before and after a filter.
         if records < number("Count").max(number("ScannedCount")) {
-            sink.note(place, MORE);
+            sink.note(place, Warning, MORE);
         }
         let has_more = CURSORS.into_iter().any(has)
             || TOTALS.into_iter().any(|name| self.records < number(name))
@@ -81,7 +81,7 @@ impl Pages {
             } else {
                 ""
             };
-            sink.note(place, &format!("{message}{hint}"));
+            sink.note(place, Warning, &format!("{message}{hint}"));
         }
     }
 }

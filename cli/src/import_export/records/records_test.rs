@@ -42,9 +42,11 @@ fn read_from(source: Source, flags: &str) -> Vec<String> {
     };
     let mut sink = Sink::new(&mut deliver);
     let mapping = Mapping::new(&args, "").map_err(anyhow::Error::from);
-    let read = mapping.and_then(|mapping| Input::open(source, Path::new("-"), mapping)?.read(&mut sink));
-    let notes = sink.notes;
-    lines.extend(notes.iter().map(|note| format!("warning: {}: {}", note.first, note.message)));
+    let read = mapping.and_then(|mapping| {
+        Input::open(source, Path::new("-"), mapping)?.read(&mut Revisions::new()?, &mut sink)
+    });
+    let notes = sink.finish();
+    lines.extend(notes.iter().map(|note| format!("{}: {}: {}", note.label(), note.first, note.message)));
     lines.extend(read.err().map(|error| format!("stopped: {}", describe(&error).message)));
     lines
 }
@@ -89,25 +91,19 @@ fn tables_as_people_save_them() {
     check(utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes), "--key id", &[tea, milk]);
     check(utf16(plain, u16::to_be_bytes), "--key id", &[tea, milk]);
     check(b"id,name\n007,Th\xe9", "--key id --encoding windows-1252", &[tea]);
-    for title in ["Stock, 2026\n,\n", "ID\n", "sep=,\n", "\"an open quote\n"] {
-        check(format!("{title}{plain}"), "--key id", &[tea, milk, "warning: line 1: a line above…"]);
+    for title in ["Stock,\n,\n", "ID\n", "sep=,\n", "\"an open quote\n"] {
+        check(format!("{title}{plain}"), "--key id", &[tea, milk, "note: line 1: a line above…"]);
     }
+    check(format!("1,Jam\n{plain}"), "--key id", &[tea, milk, "warning: line 1: a line above…"]);
+    check(format!("1,Jam\n{plain}"), "--key id --header-line 2", &[tea, milk]);
     check(
         plain.replace(',', ", ").replace(",  ", ", "),
         "--key id",
-        &[tea, milk, "warning: line 1: the header has a space…"],
+        &[tea, milk, "note: line 1: the header has a space…"],
     );
-    check(
-        format!("{plain}\u{feff}id,name\n"),
-        "--key id",
-        &[tea, milk, "warning: line 4: a row that repeats…"],
-    );
+    check(format!("{plain}\u{feff}id,name\n"), "--key id", &[tea, milk, "note: line 4: a row that repeats…"]);
     check("Order ID\n1\n", "--key order_id", &[r#"1 = {"Order ID":"1"}"#]);
-    check(
-        ",id\n0,a\n",
-        "--key id",
-        &[r#"a = {"column 1":"0","id":"a"}"#, "warning: line 1: a column without…"],
-    );
+    check(",id\n0,a\n", "--key id", &[r#"a = {"column 1":"0","id":"a"}"#, "note: line 1: a column without…"]);
 }
 
 #[test]
@@ -127,7 +123,7 @@ fn ambiguous_rows_name_their_line() {
     );
     check("id,a,\n1,x,y\n", "--key id", &["failed: line 2: the cell `y` is in a column without a name"]);
     check("id\ta\n1\t\"Big\" Ben\n", "--key id --no-quoting --value a", &[r#"1 = "Big" Ben"#]);
-    check("id,a,a\n", "--key id", &["warning: line 1: a repeated name…"]);
+    check("id,a,a\n", "--key id", &["note: line 1: a repeated name…"]);
     check("Id,ID\n", "--key id", &["stopped: line 1: `id` could be the column `Id` or `ID`"]);
     check(
         "id,a\n",
@@ -289,7 +285,7 @@ fn times_of_expiry() {
     for never in ["null", "0", r#""""#] {
         expires(never, "", &["k = v"]);
     }
-    expires(r#""9999-12-31T00:00:00Z""#, "", &["k = v", "warning: line 1: a record that expires in more…"]);
+    expires(r#""9999-12-31T00:00:00Z""#, "", &["k = v", "note: line 1: a record that expires in more…"]);
     for field in [
         "3600",
         "20300131",
@@ -335,11 +331,7 @@ fn dynamodb() {
     check(
         r#"{"Item":{"id":{"B":"/wA="},"s":{"NS":["1","2.0"]}}}"#,
         flags,
-        &[
-            r#"--key-hex ff00 = {"id":"/wA=","s":[1,2.0]}"#,
-            "warning: line 1: a set…",
-            "warning: line 1: a binary…",
-        ],
+        &[r#"--key-hex ff00 = {"id":"/wA=","s":[1,2.0]}"#, "note: line 1: a set…", "note: line 1: a binary…"],
     );
     for bad in [r#"{"id":"a"}"#, r#"{"id":{"N":"1,\"x\":2"}}"#, r#"{"Keys":{"id":{"S":"a"}}}"#] {
         check(bad, flags, &["failed: line 1: `…"]);
@@ -373,8 +365,8 @@ fn couchdb() {
         &[
             r#"a = {"_id":"a","_rev":"1-x","rows":[1]}"#,
             "failed: line 5, element 4: the record has neither `doc` nor `_id`…",
-            "warning: line 2, element 1: a design document…",
-            "warning: line 4, element 3: a deleted document…",
+            "note: line 2, element 1: a design document…",
+            "note: line 4, element 3: a deleted document…",
             "warning: line 1: the export says…",
         ],
     );
@@ -392,9 +384,11 @@ fn etcd_and_consul() {
             "/a --sort b = v",
             "--key-hex ff = ",
             "warning: line 1, element 1: a key has a lease…",
-            "warning: line 1, element 2: a key has an empty…",
+            "note: line 1, element 2: a key has an empty…",
         ],
     );
+    let keys_only = r#"{"kvs":[{"key":"YQ=="},{"key":"Yg=="}]}"#;
+    check(keys_only, "--format etcd", &["a = ", "b = ", "warning: line 1, element 1: a key has an empty…"]);
     check(r#"{"header":{"revision":3}}"#, "--format etcd", &[]);
     check(range, "--format etcd --key x", &["stopped: --key is not for etcd…"]);
     check(

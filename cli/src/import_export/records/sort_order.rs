@@ -1,6 +1,7 @@
 //! Notices sort keys whose order as text is not the order of the numbers or times that they spell.
 
 use super::{expiry, mapping::Note};
+use crate::import_export::load::Severity::Info;
 use std::sync::OnceLock;
 
 pub(super) const NUMBERS: &str =
@@ -22,13 +23,13 @@ impl SortOrder {
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
         if !whole.is_empty() && whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
             if text.starts_with('-') || *self.whole_digits.get_or_init(|| whole.len()) != whole.len() {
-                note(NUMBERS);
+                note(Info, NUMBERS);
             }
         } else if let Some(offset) = expiry::offset_of(text) {
             // A sign sorts before the digits of a longer fraction, but `Z` sorts after them.
             let form = (offset, if text.ends_with(['Z', 'z']) { text.len() } else { 0 });
             if *self.offset_and_length.get_or_init(|| form) != form {
-                note(TIMES);
+                note(Info, TIMES);
             }
         }
     }

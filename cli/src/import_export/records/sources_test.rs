@@ -30,7 +30,7 @@ fn read(paths: &[PathBuf], flags: &str) -> Result<Vec<String>> {
     let mut sink = Sink::new(&mut deliver);
     let first = files.open(0)?;
     files.read(first, &mut sink)?;
-    let notes = sink.notes;
+    let notes = sink.finish();
     lines.extend(notes.iter().map(|note| format!("{}: {}", note.first.file.unwrap(), note.message)));
     Ok(lines)
 }
@@ -44,13 +44,53 @@ fn dynamodb_expiry() {
     let expired = format!("a = a until {in_ms}");
     check(item("N", &yesterday), flags, &[&expired]);
     check(item("N", &format!("{in_ms}E-3")), flags, &[&expired]);
-    check(item("S", &in_ms), &format!("{flags} --expires-any-form"), &[&expired]);
     check(item("N", "0"), flags, &["a = a"]);
     let kept = ["a = a", "warning: line 1: DynamoDB…"];
     check(item("S", &yesterday), flags, &kept);
     for ttl in ["1200000000", in_ms.as_str(), "9999999999", "-1", "3600", "1E+100"] {
         check(item("N", ttl), flags, &kept);
     }
+}
+
+#[test]
+fn a_field_of_expiry_that_no_record_has_is_a_warning() {
+    let flags = "--key k --value k --expires e";
+    check(r#"{"k":"a"}"#, flags, &["a = a", "warning: line 1: a record lacks…"]);
+    check(r#"{"k":"a"}{"k":"b","e":0}"#, flags, &["a = a", "b = b", "note: line 1: a record lacks…"]);
+}
+
+#[test]
+fn a_dump_may_describe_itself() {
+    let couchbackup = r#"{"name":"@cloudant/couchbackup","version":"2.9.10","mode":"full"}"#;
+    check(format!("{couchbackup}\n[{{\"_id\":\"a\"}}]\n"), "--format couchdb", &["a…"]);
+    let pouchdb = r#"{"version":"1.2.6","db_info":{"doc_count":1}} {"docs":[{"_id":"a"}]} {"seq":1}"#;
+    check(pouchdb, "--format couchdb", &["a…"]);
+    check(r#"{"name":"Ada"}"#, "--format couchdb", &["failed: line 1: the record has neither…"]);
+}
+
+#[test]
+fn couchdb_revisions() {
+    let flags = "--format couchdb --value _rev";
+    let live = |revision: &str| format!(r#"{{"_id":"n","_rev":"{revision}"}}"#);
+    let several = "note: line 1: a document has several…";
+    for (winner, loser) in [("3-bb", "2-cc"), ("10-aa", "9-bb"), ("2-bb", "2-aa")] {
+        let (won, lost) = (format!("n = {winner}"), format!("n = {loser}"));
+        check(live(winner) + &live(loser), flags, &[&won, several]);
+        check(live(loser) + &live(winner), flags, &[&lost, &won, several]);
+    }
+    let deleted = |parent: &str| {
+        format!(
+            r#"{{"_id":"n","_rev":"3-cc","_deleted":true,"_revisions":{{"start":3,"ids":["cc","{parent}"]}}}}"#
+        )
+    };
+    check(live("2-aa") + &deleted("bb"), flags, &["n = 2-aa", "note: line 1: a deleted…"]);
+    check(live("2-aa") + &deleted("aa"), flags, &["n = 2-aa", "warning: line 1: a later revision…"]);
+    let by_revision = format!("{flags} --key _rev");
+    check(
+        live("1-a") + &live("2-b"),
+        &by_revision,
+        &["1-a…", "2-b…", several, "warning: line 1: two revisions…"],
+    );
 }
 
 #[test]
@@ -85,7 +125,7 @@ fn one_spelling() {
     {
         assert_eq!(spelling::number(written).unwrap(), spelled);
     }
-    check(r#"{"id":1.10}"#, "--key id", &["1.10 = …", "warning: line 1: a number in a key…"]);
+    check(r#"{"id":1.10}"#, "--key id", &["1.10 = …", "note: line 1: a number in a key…"]);
     let padded = "--format mongodb --sort-key at --pad-sort-key 5";
     check(r#"{"_id":"a","at":{"$date":"1970-01-01T00:00:01Z"}}"#, padded, &["a --sort 01000 = …"]);
 }
@@ -94,7 +134,7 @@ fn one_spelling() {
 fn text_out_of_order_warns() {
     let flags = "--key k --sort-key s";
     for rows in ["a,9\na,10", "a,2030-01-31T12:00:00Z\na,2030-01-31T12:00:00.5Z"] {
-        check(format!("k,s\n{rows}\n"), flags, &["a…", "a…", "warning: line 3: sort keys are ordered…"]);
+        check(format!("k,s\n{rows}\n"), flags, &["a…", "a…", "note: line 3: sort keys are ordered…"]);
     }
     check("k,s\na,09\na,10\n", flags, &["a…", "a…"]);
 }

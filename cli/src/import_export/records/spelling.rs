@@ -14,49 +14,37 @@ pub(super) fn is_typed(field: &str, args: &RecordArgs) -> bool {
     matches!(args.format, Some(Format::Dynamodb | Format::Mongodb)) || field.starts_with(r#"{"$"#)
 }
 
-/// Returns the spelling to use, followed by those that another import may have used. `field` is the JSON text,
-/// and `written` its content.
-pub(super) fn all(field: &str, written: Vec<u8>, is_padded: bool, args: &RecordArgs) -> Result<Vec<Vec<u8>>> {
+/// Returns the spelling to use. `field` is the JSON text, and `written` its content.
+pub(super) fn of(field: &str, written: Vec<u8>, is_padded: bool, args: &RecordArgs) -> Result<Vec<u8>> {
     let text = String::from_utf8_lossy(&written);
-    let mut spellings = Vec::new();
-    if field.starts_with(r#"{"$date""#) {
-        match dates(field, is_padded) {
-            Some(dates) => spellings.extend(dates.into_iter().map(String::into_bytes)),
-            None if args.source.keys_as_written => {}
-            None => {
-                let what = format!("{} is not a time with a zone in the years 0 to 9999", quoted(field));
-                return Err(bad_record(
-                    what,
-                    "--keys-as-written accepts it, but does not sort dates by time",
-                ));
-            }
-        }
+    let spelled = if field.starts_with(r#"{"$date""#) {
+        let Some(date) = date(field, is_padded) else {
+            let what = format!("{} is not a time with a zone in the years 0 to 9999", quoted(field));
+            return Err(bad_record(what, "correct the date, or make another field the key"));
+        };
+        Some(date.into_bytes())
     } else if field.starts_with(r#"{"$oid""#) {
-        spellings.push(written.to_ascii_lowercase());
+        Some(written.to_ascii_lowercase())
     } else if field.starts_with(r#"{"$uuid""#) {
         // `mongoexport` writes the same value as `$binary`.
-        spellings.extend(hex::decode(text.replace('-', "")).ok().filter(|bytes| !bytes.is_empty()));
+        hex::decode(text.replace('-', "")).ok().filter(|bytes| !bytes.is_empty())
     } else if field.starts_with(r#"{"$number"#) || (is_typed(field, args) && json::is_number(field)) {
-        spellings.extend(number(&text).map(String::into_bytes));
-    }
-    spellings.insert(if args.source.keys_as_written { 0 } else { spellings.len() }, written);
-    Ok(spellings)
+        number(&text).map(String::into_bytes)
+    } else {
+        None
+    };
+    Ok(spelled.unwrap_or(written))
 }
 
-/// Spells a date with a fixed width, and as the relaxed and the canonical output of `mongoexport` do.
-fn dates(field: &str, is_padded: bool) -> Option<Vec<String>> {
+/// Spells a date with a fixed width, so that it sorts by time.
+fn date(field: &str, is_padded: bool) -> Option<String> {
     let at_ms = expiry::mongodb_date_ms(field, None).ok()?;
     if is_padded {
-        return Some(vec![at_ms.to_string()]);
+        return Some(at_ms.to_string());
     }
     let at = time::OffsetDateTime::from_unix_timestamp(at_ms.div_euclid(1_000)).ok()?;
-    if !(0..=9999).contains(&at.year()) {
-        return None;
-    }
     let seconds = format!("{}T{:02}:{:02}:{:02}", at.date(), at.hour(), at.minute(), at.second());
-    let fraction = format!(".{:03}", at_ms.rem_euclid(1_000));
-    let trimmed = fraction.trim_end_matches(['0', '.']);
-    Some(vec![format!("{seconds}{fraction}Z"), format!("{seconds}{trimmed}Z"), at_ms.to_string()])
+    (0..=9999).contains(&at.year()).then(|| format!("{seconds}.{:03}Z", at_ms.rem_euclid(1_000)))
 }
 
 /// Spells a JSON number without an exponent or needless zeros. It moves digits, and so rounds nothing.

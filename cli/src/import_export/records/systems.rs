@@ -2,7 +2,9 @@
 
 use super::{
     args::Format,
-    bad_record, dynamodb,
+    bad_record,
+    couchdb::{self, Revisions},
+    dynamodb,
     json::{self, Object},
     json_stream::{self, Found},
     mapping::{Mapping, Note},
@@ -11,7 +13,11 @@ use super::{
 };
 use crate::import_export::{
     jsonl::Record,
-    load::{Parsed, Sink},
+    load::{
+        Parsed,
+        Severity::{Warning, WarningIfAll},
+        Sink,
+    },
     source::Source,
 };
 use anyhow::Result;
@@ -21,6 +27,7 @@ pub(super) fn read(
     format: Format,
     mapping: &Mapping,
     pages: &mut Pages,
+    revisions: &mut Revisions,
     sink: &mut Sink,
 ) -> Result<()> {
     let requests = match (&mapping.args.array, format) {
@@ -38,14 +45,14 @@ pub(super) fn read(
     let mut elements = 0;
     json_stream::read(text, &lists, &mut |place, found| {
         elements = place.element.unwrap_or(elements);
-        let note: Note = &mut |message| sink.note(place, message);
+        let note: Note = &mut |severity, message| sink.note(place, severity, message);
         let record = match found {
-            Found::Element(text) => record(&text, format, mapping, note),
+            Found::Element(text) => record(&text, format, mapping, revisions, note),
             Found::Single(text) => match array {
                 Some(name) => {
                     Err(bad_record(format!("the object has no array {}", quoted(name)), "check --array"))
                 }
-                None => record(&text, format, mapping, note),
+                None => record(&text, format, mapping, revisions, note),
             },
             Found::Envelope(text) => {
                 let records = std::mem::take(&mut elements);
@@ -78,60 +85,36 @@ fn envelope<'a>(text: &'a str, format: Format, requests: Option<&str>) -> Result
 }
 
 /// Converts a record of the input. Returns `None` for one that holds no data.
-fn record(text: &str, format: Format, mapping: &Mapping, note: Note) -> Result<Option<Parsed>> {
+fn record(
+    text: &str,
+    format: Format,
+    mapping: &Mapping,
+    revisions: &mut Revisions,
+    note: Note,
+) -> Result<Option<Parsed>> {
     let object = Object::parse(text)?;
-    match format {
-        Format::Dynamodb => dynamodb::record(object, mapping, note).map(Some),
-        Format::Couchdb => couchdb(object, mapping, note),
+    let record = match format {
+        Format::Dynamodb => dynamodb::record(object, mapping, note)?,
+        Format::Couchdb => return couchdb::record(object, mapping, revisions, note),
         // The answer for a range without keys.
-        Format::Etcd if object.has("header") && matches!(object.get("count")?, None | Some("0")) => Ok(None),
-        Format::Etcd => etcd(&object, mapping, note).map(|record| Some(record.into())),
-        Format::Consul => consul(&object, mapping, note).map(|record| Some(record.into())),
-        _ => mapping.parse(&object, &[], note).map(Some),
-    }
-}
-
-fn couchdb(object: Object, mapping: &Mapping, note: Note) -> Result<Option<Parsed>> {
-    const DELETED: &str = "a deleted document is skipped";
-    let document = match object.get("doc")? {
-        _ if object.has("_id") => object,
-        Some("null") => {
-            note(DELETED);
+        Format::Etcd if object.has("header") && matches!(object.get("count")?, None | Some("0")) => {
             return Ok(None);
         }
-        Some(document) => Object::parse(document)?,
-        None => {
-            let what = format!("the record has neither `doc` nor `_id`, only {}", object.names());
-            return Err(bad_record(what, "export with _all_docs?include_docs=true"));
-        }
+        Format::Etcd => etcd(&object, mapping, note)?,
+        Format::Consul => consul(&object, mapping, note)?,
+        _ => mapping.parse(&object, &[], note)?,
     };
-    if document.get("_deleted")? == Some("true") {
-        note(DELETED);
-        return Ok(None);
-    }
-    if let Some(id) = document.get("_id")?
-        && json::string(id)?.starts_with("_design/")
-    {
-        note("a design document is skipped, because views are not carried");
-        return Ok(None);
-    }
-    if document.get("_attachments")?.is_some_and(|attachments| attachments.contains(r#""stub":true"#)) {
-        note("the export lacks the content of attachments; add attachments=true to include it");
-    }
-    if document.has("_conflicts") {
-        note("a document has conflicting revisions, and the export holds only the winning one");
-    }
-    mapping.parse(&document, &[], note).map(Some)
+    Ok(Some(record.into()))
 }
 
 fn etcd(pair: &Object, mapping: &Mapping, note: Note) -> Result<Record> {
     let Some(key) = pair.get("key")? else { return Err(not_a_pair(pair, "etcdctl get '' --prefix -w json")) };
     if !matches!(pair.get("lease")?, None | Some("0")) {
-        note("a key has a lease, whose time the export lacks; the key will not expire with it");
+        note(Warning, "a key has a lease, whose time the export lacks; the key will not expire with it");
     }
     let value = pair.get("value")?;
     if value.is_none() {
-        note("a key has an empty value, or the export was made with --keys-only");
+        note(WarningIfAll, "a key has an empty value, or the export was made with --keys-only");
     }
     mapping.pair(json::base64(key)?, value.map(json::base64).transpose()?.unwrap_or_default())
 }
@@ -143,10 +126,13 @@ fn consul(pair: &Object, mapping: &Mapping, note: Note) -> Result<Record> {
         return Err(not_a_pair(pair, "consul kv export"));
     };
     if !matches!(get("flags", "Flags")?, None | Some("0")) {
-        note("the flags of a key are not carried");
+        note(Warning, "the flags of a key are not carried");
     }
     if !matches!(get("session", "Session")?, None | Some("null" | r#""""#)) {
-        note("a key is locked by a session, which is not carried; the key will not be released with it");
+        note(
+            Warning,
+            "a key is locked by a session, which is not carried; the key will not be released with it",
+        );
     }
     let value = if value == "null" { Vec::new() } else { json::base64(value)? };
     mapping.pair(json::string(key)?.as_bytes().to_vec(), value)

@@ -17,7 +17,11 @@ use crate::{
     failure::{Failure, describe},
     import_export::{
         jsonl::Record,
-        load::{Place, Sink},
+        load::{
+            Place,
+            Severity::{self, Info, Warning},
+            Sink,
+        },
         source::{Source, peek},
     },
 };
@@ -37,8 +41,8 @@ pub(super) struct Table {
     /// The line of the first header.
     header_line: u64,
     mapping: Mapping,
-    /// Warnings about the header.
-    notes: Vec<(Place, String)>,
+    /// Messages about the header.
+    notes: Vec<(Place, Severity, String)>,
 }
 
 impl Table {
@@ -50,17 +54,28 @@ impl Table {
         let (offset, dialect) = table_header::find(&start, lines.clone(), &mapping.args)?;
         text.read_exact(&mut vec![0; offset])?;
         let mut notes = Vec::new();
+        let filled = |line: &[u8]| {
+            line.split(|byte| *byte == dialect.delimiter).filter(|cell| !cell.trim_ascii().is_empty()).count()
+        };
+        let header_cells = start[offset..].split(is_line_end).next().map_or(0, filled);
         for line in start[..offset].split_inclusive(is_line_end) {
-            let has_text = line.iter().any(|byte| !byte.is_ascii_whitespace() && *byte != dialect.delimiter);
-            if has_text && !args.skips(lines.line) {
-                notes.push((Place::line(lines.line), "a line above the header is skipped".to_owned()));
+            if filled(line) > 0 && !args.skips(lines.line) {
+                let (severity, message) = match filled(line) < header_cells {
+                    true => (Info, "a line above the header is skipped"),
+                    false => (
+                        Warning,
+                        "a line above the header is skipped, but is as wide as a row; confirm the header with --header-line",
+                    ),
+                };
+                notes.push((Place::line(lines.line), severity, message.to_owned()));
             }
             lines.pass(line);
         }
         let header_line = lines.line;
-        let mut note = |message: &str| notes.push((Place::line(header_line), message.to_owned()));
+        let mut note =
+            |severity, message: &str| notes.push((Place::line(header_line), severity, message.to_owned()));
         if dialect.is_padded {
-            note("the header has a space after each delimiter, so spaces before a cell are dropped");
+            note(Info, "the header has a space after each delimiter, so spaces before a cell are dropped");
         }
         let mut ahead =
             Rows::new(Box::new(Cursor::new(start[offset..].to_vec())), dialect, lines.clone(), &args);
@@ -92,7 +107,7 @@ impl Table {
             && cells.iter().all(|row| row.len() == width && filled_width(row) <= columns.names.len())
             && !args.uneven_rows
         {
-            note("the rows end with a delimiter that the header lacks, which is ignored");
+            note(Info, "the rows end with a delimiter that the header lacks, which is ignored");
             columns.width = width;
         }
         let sample = Sample::new(&cells, &columns, mapping.args.key.as_ref());
@@ -113,8 +128,8 @@ impl Table {
     }
 
     pub(super) fn read(mut self, sink: &mut Sink) -> Result<()> {
-        for (place, message) in &self.notes {
-            sink.note(*place, message);
+        for (place, severity, message) in &self.notes {
+            sink.note(*place, *severity, message);
         }
         let args = self.mapping.args.table.clone();
         let mut above = Above::default();
@@ -130,7 +145,7 @@ impl Table {
                     continue;
                 }
             };
-            let mut note = |message: &str| sink.note(place, message);
+            let mut note = |severity, message: &str| sink.note(place, severity, message);
             if is_named {
                 self.columns =
                     Columns::new(cells.iter().map(|cell| bare(cell).to_owned()).collect(), &mut note);
@@ -146,18 +161,21 @@ impl Table {
             match kind {
                 Kind::Data => {}
                 Kind::Repeat => {
-                    note("a row that repeats the header is skipped");
+                    note(Info, "a row that repeats the header is skipped");
                     continue;
                 }
                 _ if args.is_data(place.line) => {}
                 Kind::Reordered(header) => {
-                    note("a row has the header's names in another order, and is the header from there on");
+                    note(
+                        Info,
+                        "a row has the header's names in another order, and is the header from there on",
+                    );
                     self.columns = Columns::new(header, &mut note);
                     above = Above::default();
                     continue;
                 }
-                Kind::Doubtful => note(DOUBTFUL),
-                Kind::Header if args.header_line.len() == 1 => note(DOUBTFUL),
+                Kind::Doubtful => note(Warning, DOUBTFUL),
+                Kind::Header if args.header_line.len() == 1 => note(Warning, DOUBTFUL),
                 Kind::Header => return Err(self.second_header(place.line, &cells)),
             }
             let record = self.record(&cells, place.line, &mut note);
@@ -223,13 +241,16 @@ impl Table {
     fn record(&self, cells: &[&str], line: u64, note: Note) -> Result<Record> {
         self.check(cells)?;
         if self.rows.joined_until.is_some() {
-            note("a quote that is not properly closed joins several lines; --no-quoting keeps them apart");
+            note(
+                Warning,
+                "a quote that is not properly closed joins several lines; --no-quoting keeps them apart",
+            );
         }
         if cells[0].trim().eq_ignore_ascii_case("total") {
-            note("a row that begins with `Total` is imported like any other");
+            note(Info, "a row that begins with `Total` is imported like any other");
         }
         if self.rows.has_quotes && self.rows.dialect.delimiter == b'\t' {
-            note("the quotes around a cell are dropped; --no-quoting keeps them");
+            note(Info, "the quotes around a cell are dropped; --no-quoting keeps them");
         }
         let names = &self.columns.names;
         let further =
@@ -250,6 +271,7 @@ impl Table {
                     // Semicolons are the delimiter where the comma is the decimal mark.
                     if self.rows.dialect.delimiter == b';' && could_be_thousands(number) {
                         note(
+                            Warning,
                             "a number such as 1.234 is read with a decimal point, not with a thousands separator",
                         );
                     }
@@ -275,7 +297,7 @@ impl Table {
             // Without --key, the mapping takes the field without a name. It is not part of the value's text.
             object.fields.push(("".into(), line.as_str()));
         }
-        self.mapping.document(&object, &[], note).map_err(|error| {
+        self.mapping.parse(&object, &[], note).map_err(|error| {
             let report = describe(&error);
             if report.code == "too_large" {
                 let hint = format!("{SKIP_HINT}; for long keys, {}", self.by_line_hint());

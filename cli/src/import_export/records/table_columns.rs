@@ -1,6 +1,7 @@
 //! Gives each column of a table a distinct name, and finds the columns that the options mention.
 
 use super::{args::RecordArgs, bad_input, mapping::Note, quoted};
+use crate::import_export::load::Severity::Info;
 use anyhow::Result;
 use std::collections::HashSet;
 
@@ -23,12 +24,12 @@ impl Columns {
         let (mut names, mut seen) = (Vec::new(), HashSet::new());
         for (index, cell) in written.iter().enumerate() {
             let name = if cell.is_empty() {
-                note("a column without a name is stored under its position, such as `column 1`");
+                note(Info, "a column without a name is stored under its position, such as `column 1`");
                 unused(positional(index), &taken)
             } else if seen.insert(cell.clone()) {
                 cell.clone()
             } else {
-                note("a repeated name of a column gets its position, such as `price (column 3)`");
+                note(Info, "a repeated name of a column gets its position, such as `price (column 3)`");
                 unused(format!("{cell} ({})", positional(index)), &taken)
             };
             taken.insert(name.clone());

@@ -31,7 +31,7 @@ fn a_reordered_header_is_followed() {
         check(
             format!("id,price,stock\n1,9.50,3\n{header}\n2,4,7.25\n"),
             "--key id --value price",
-            &["1 = 9.50", "2 = 7.25", "warning: line 3: a row has the header's names…"],
+            &["1 = 9.50", "2 = 7.25", "note: line 3: a row has the header's names…"],
         );
     }
 }
@@ -86,7 +86,7 @@ fn uneven_rows() {
         "--key id --uneven-rows",
         &[ONE, r#"2 = {"id":"2","a":null}"#, r#"3 = {"id":"3","a":"x","column 3":"","column 4":"z"}"#],
     );
-    check("id,a\n1,x,\n2,y,\n", "--key id", &[ONE, TWO, "warning: line 1: the rows end with…"]);
+    check("id,a\n1,x,\n2,y,\n", "--key id", &[ONE, TWO, "note: line 1: the rows end with…"]);
     check("id,a\n1,x\n2,y,\n", "--key id", &[ONE, "failed: line 3: the header has 2 cells…"]);
 }
 
@@ -97,8 +97,8 @@ fn names_become_distinct() {
         "--key id",
         &[
             r#"x = {"column 1_":"w","id":"x","id (column 3)":"y","column 1":"z"}"#,
-            "warning: line 1: a column without…",
-            "warning: line 1: a repeated name…",
+            "note: line 1: a column without…",
+            "note: line 1: a repeated name…",
         ],
     );
 }
