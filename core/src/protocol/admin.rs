@@ -411,7 +411,7 @@ pub enum AdminProblem {
     },
     /// Too few voters were available. Nothing was changed.
     #[error(
-        "no majority: {needed} voters must agree, but only {reachable} can; nothing was changed, and reads and writes are unaffected. \
+        "no majority: {needed} voters must agree, but only {reachable} can; nothing was changed. \
          Start the other voters; if they are permanently lost, see `merganser cluster recover --help`"
     )]
     NoMajority {
