@@ -71,6 +71,15 @@ pub(crate) struct ScanArgs {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct KeysArgs {
+    #[command(flatten)]
+    scan: ScanArgs,
+    /// List only the key that a node's log or the audit log names by this `key_blake3`.
+    #[arg(long, value_name = "HASH", conflicts_with = "limit")]
+    blake3: Option<blake3::Hash>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct ValuesArgs {
     #[command(flatten)]
     scan: ScanArgs,
@@ -119,9 +128,14 @@ impl Range {
     }
 }
 
-pub(crate) async fn keys(args: ScanArgs, global: &Global, output: Output) -> Result<Exit> {
-    let page = async |scan: Scan, from| scan.page_of_keys(from).await;
-    run((&args, PAGE_KEYS), (global, output), page, |key| key::shown(key), |key| bytes_json(key)).await?;
+pub(crate) async fn keys(args: KeysArgs, global: &Global, output: Output) -> Result<Exit> {
+    let page = async |scan: Scan, from| {
+        let mut page = scan.page_of_keys(from).await?;
+        page.items.retain(|key| args.blake3.is_none_or(|hash| merganser_server::key_hash(key) == hash));
+        Ok(page)
+    };
+    run((&args.scan, PAGE_KEYS), (global, output), page, |key| key::shown(key), |key| bytes_json(key))
+        .await?;
     Ok(Exit::Ok)
 }
 

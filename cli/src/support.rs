@@ -32,7 +32,7 @@ pub(crate) struct SupportArgs {
     /// The archive to write [default: merganser-support-UNIX_TIME.tar.gz in the current directory].
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Also include this file, such as a node's log. It is added unchanged, and may contain keys.
+    /// Also include this file, such as a node's log. It is added unchanged.
     #[arg(long = "with", value_name = "FILE")]
     files: Vec<PathBuf>,
 }

@@ -30,6 +30,7 @@ pub use base::config::{
     Audit, Cluster, Config, ConfigError, KEYS, Key, LIVE, Limits, Listen, Log, LogFormat, Member, Node,
     Origin, Origins, Secret, Setting, Storage, Tls,
 };
+pub use base::data_dir::make_private_dir;
 pub use base::environment::{Environment, Network};
 pub use base::error::Error;
 pub use base::owner::has_left;
@@ -39,6 +40,7 @@ pub use net::invitations::{InviteToken, NotRedeemed};
 pub use net::tls::{Holder, Identity};
 pub use node::resolve::COMPILE_COMMAND;
 pub use observability::metrics::alerts::{Alert, METRIC_GUIDES, MetricGuide};
+pub use observability::telemetry::keys::key_hash;
 pub use run::{Running, run_within, serve, start};
 pub use services::doctor::backlogs::{NodeSample, examine_backlogs};
 pub use services::doctor::{Finding, Verdict, examine};

@@ -11,6 +11,7 @@
 
 use crate::base::clock::Clock;
 use crate::base::config::{Config, ConfigError};
+use crate::base::data_dir::make_private_dir;
 use crate::base::environment::{Environment, Network, Tcp, system_wall};
 use crate::base::error::Error;
 use crate::base::set_aside::{self, NotSetAside};
@@ -77,6 +78,8 @@ impl Config {
 pub fn serve(config: Config) -> Result<(), Error> {
     config.check()?;
     let _telemetry = telemetry::start(&config.log)?;
+    // The plugin cache is the first to write there.
+    make_private_dir(&config.storage.dir).map_err(Error::at(&config.storage.dir))?;
     resolve::compile_in_children(&config.storage.dir, config.limits.plugin_threads)?;
     let ended = serve_until_stopped(config);
     resolve::abandon_loads();
@@ -202,6 +205,7 @@ pub fn start(config: Config) -> Result<Running, Error> {
     let admin_listener = admin::listen(&config, client_address)?;
     let admin_address = admin_listener.local_addr()?;
     owner::check(&config)?;
+    make_private_dir(&config.storage.dir).map_err(Error::at(&config.storage.dir))?;
     if let Some(aside) = set_aside::finish(&config.storage.dir).map_err(Error::HalfSetAside)? {
         tracing::warn!(aside = %aside.display(), "finished_setting_aside");
     }

@@ -57,7 +57,7 @@ pub(crate) enum Command {
     /// Read a partition in key order, or a whole keyspace.
     Scan(crate::scan::ValuesArgs),
     /// List keys: like scan, but without the values.
-    Keys(crate::scan::ScanArgs),
+    Keys(crate::scan::KeysArgs),
     /// Count keys, bytes and conflicts: a quick estimate, or exactly with --exact.
     Count(crate::scan::CountArgs),
     /// Print a key or a partition, and then each change until Ctrl-C. With --json, each event is one line.

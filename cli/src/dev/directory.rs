@@ -25,7 +25,7 @@ use crate::whole_file::{self, ReadableBy};
 use anyhow::Context as _;
 use merganser_core::model::catalog::FIRST_OPERATOR;
 use merganser_launcher::Port;
-use merganser_server::Holder;
+use merganser_server::{Holder, make_private_dir};
 use serde::Serialize;
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -61,7 +61,7 @@ pub(super) struct Directory {
 impl Directory {
     /// Opens or creates the directory. If it already holds a cluster, its nodes must match `shape`.
     pub(super) fn open(path: &Path, shape: &Shape, has_tls: bool) -> anyhow::Result<Directory> {
-        fs::create_dir_all(path).with_context(|| format!("failed to create {}", path.display()))?;
+        make_private_dir(path).with_context(|| format!("failed to use {}", path.display()))?;
         let path = path.canonicalize().with_context(|| format!("failed to open {}", path.display()))?;
         let lock = lock(&path)?;
         let file = path.join("dev.toml");

@@ -79,6 +79,8 @@ pub(crate) struct Caller {
     /// The identity in the client certificate. `None` if this node uses plaintext or does not require a
     /// certificate.
     pub(crate) identity: Option<Arc<Identity>>,
+    /// Whether the caller presented no certificate to a node that uses TLS.
+    pub(crate) is_anonymous: bool,
     authenticated: Arc<AtomicBool>,
     slot: Weak<Slot>,
 }
@@ -89,9 +91,19 @@ impl Caller {
         Caller { address: Some(address), ..Caller::default() }
     }
 
+    /// Returns a caller that has reached a port without certificates, on a node that uses TLS.
+    pub(crate) fn anonymous(address: SocketAddr) -> Caller {
+        Caller { is_anonymous: true, ..Caller::at(address) }
+    }
+
     /// Counts the connection against `holder`. Returns `false` if the port has no room for it.
     pub(crate) fn claim_slot(&self, holder: Holder) -> bool {
         self.slot.upgrade().is_none_or(|slot| slot.claim(holder))
+    }
+
+    /// Returns whether the connection is among those that the port has room for.
+    pub(crate) fn has_slot(&self) -> bool {
+        self.slot.upgrade().is_none_or(|slot| slot.is_held())
     }
 
     /// Returns whether the connection counts as one for requests, rather than for watches.
@@ -110,7 +122,7 @@ impl Caller {
 enum Refused {
     #[error("connection not authenticated within {} s", AUTH_TIMEOUT.as_secs())]
     Late,
-    #[error("too many unauthenticated connections; this one was silent the longest")]
+    #[error("too many unauthenticated connections; this one was the oldest")]
     Crowded,
     #[error("connection limit reached")]
     Full,
@@ -202,6 +214,7 @@ impl Gate {
             Ok(stream) => {
                 let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 caller.identity = shown.and_then(|shown| Identity::of(shown)).map(Arc::new);
+                caller.is_anonymous = caller.identity.is_none();
                 caller.mark_authenticated();
                 Some(Socket::new(Either::Right(Box::new(stream)), self, caller, unauthenticated))
             }
@@ -274,7 +287,12 @@ pub(crate) fn incoming<N: Network>(
             };
             gate.metrics.connections.add(1);
             let address = stream.connect_info().remote_addr();
-            let unauthenticated = gate.unauthenticated.admit(address.map(|address| address.ip()));
+            let from = address.map(|address| address.ip());
+            // Peers do not come in bursts, and a pause would delay their links.
+            if gate.port == Port::Clients {
+                gate.unauthenticated.wait_for_room(from, || gate.slots.free()).await;
+            }
+            let unauthenticated = gate.unauthenticated.admit(from, gate.slots.free());
             let caller = address.map(Caller::at).unwrap_or_default();
             let (gate, sockets, invitations) = (Arc::clone(&gate), sockets.clone(), invitations.clone());
             tokio::spawn(async move {

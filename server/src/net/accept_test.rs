@@ -6,7 +6,7 @@ use tokio::io::DuplexStream;
 fn accepted(port: Port, connections_max: usize) -> (DuplexStream, Socket<DuplexStream>, Arc<Gate>) {
     let (client, stream) = tokio::io::duplex(UNAUTHENTICATED_BYTES_MAX + 1);
     let gate = Gate::new(port, connections_max, None, Arc::default());
-    let unauthenticated = gate.unauthenticated.admit(None);
+    let unauthenticated = gate.unauthenticated.admit(None, 0);
     let socket = Socket::new(Either::Left(stream), Arc::clone(&gate), Caller::default(), unauthenticated);
     (client, socket, gate)
 }

@@ -56,6 +56,10 @@ impl Slots {
         Arc::new(Slots { state: Mutex::new(State { free, ..State::default() }), metrics })
     }
 
+    pub(super) fn free(&self) -> usize {
+        self.state.lock().free
+    }
+
     pub(super) fn add(&self, count: usize) {
         self.state.lock().free += count;
     }
@@ -102,6 +106,10 @@ impl Slot {
         state.next_number += 1;
         let (holder, closing) = Default::default();
         Slot { slots: Arc::clone(slots), number: state.next_number, holder, closing }
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.holder.lock().is_some()
     }
 
     pub(super) fn has_carried_requests(&self) -> bool {

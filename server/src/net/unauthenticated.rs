@@ -3,6 +3,10 @@
 //! Each new connection gets an [`UnauthenticatedConnection`], which signals when it must be closed. When
 //! there are too many, the oldest is evicted. A legitimate client authenticates within milliseconds, so it
 //! gets through even among thousands of silent connections from its own address.
+//!
+//! A burst of legitimate connections must not evict its own. So each free slot of the port makes room for one more,
+//! and beyond that the port stops accepting until one of them has moved on. Those pauses are rationed, because
+//! silent connections never move on.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -11,26 +15,57 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
 /// The time within which a connection must authenticate.
 pub(crate) const AUTH_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of unauthenticated connections from one address.
+/// Maximum number of unauthenticated connections from one address, beyond the port's free slots.
 const PER_ADDRESS_MAX: usize = 128;
-/// Maximum total number of unauthenticated connections.
+/// Maximum total number of unauthenticated connections, beyond the port's free slots.
 const UNAUTHENTICATED_MAX: usize = 512;
+/// Maximum number of free slots that count. It bounds the search for a connection to evict.
+const FREE_SLOTS_MAX: usize = 4_096;
+/// A port pauses only for this long after it has become crowded, once in each [`PAUSE_PERIOD`].
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+const PAUSE_PERIOD: Duration = Duration::from_secs(10);
 /// IPv6 addresses are grouped by this prefix length, because one party controls a whole network.
 const IPV6_NETWORK_BITS: u32 = 64;
 
 /// All unauthenticated connections of a port.
 #[derive(Debug, Default)]
-pub(crate) struct UnauthenticatedConnections(Mutex<Waiting>);
+pub(crate) struct UnauthenticatedConnections {
+    waiting: Mutex<Waiting>,
+    /// Notified when a connection authenticates or ends.
+    moved_on: Notify,
+}
 
 #[derive(Debug, Default)]
 struct Waiting {
     next: u64,
     /// The connections, oldest first.
     entries: VecDeque<Entry>,
+    /// When the latest [`PAUSE_PERIOD`] began.
+    crowded_at: Option<Instant>,
+}
+
+impl Waiting {
+    /// Returns the index of the connection that a new one from this network would evict.
+    fn victim(&self, from: Option<IpAddr>, free_slots: usize) -> Option<usize> {
+        let free_slots = free_slots.min(FREE_SLOTS_MAX);
+        let of_address = || self.entries.iter().enumerate().filter(|(_, entry)| entry.from == from);
+        if of_address().count() >= PER_ADDRESS_MAX + free_slots {
+            of_address().next().map(|(index, _)| index)
+        } else {
+            (self.entries.len() >= UNAUTHENTICATED_MAX + free_slots).then_some(0)
+        }
+    }
+
+    /// Returns until when a crowded port may pause.
+    fn pause_end(&mut self, now: Instant) -> Instant {
+        self.crowded_at.take_if(|at| now >= *at + PAUSE_PERIOD);
+        *self.crowded_at.get_or_insert(now) + PAUSE_MAX
+    }
 }
 
 #[derive(Debug)]
@@ -60,21 +95,30 @@ pub(crate) enum Overdue {
 }
 
 impl UnauthenticatedConnections {
+    /// Waits until a new connection would evict no other, or until the port may pause no longer.
+    pub(crate) async fn wait_for_room(&self, from: Option<IpAddr>, free_slots: impl Fn() -> usize) {
+        loop {
+            let (moved_on, free_slots, now) = (self.moved_on.notified(), free_slots(), Instant::now());
+            let pause_end = {
+                let mut waiting = self.waiting.lock();
+                waiting.victim(from.map(network), free_slots).map(|_| waiting.pause_end(now))
+            };
+            let Some(pause_end) = pause_end.filter(|end| now < *end) else { return };
+            // The next round notices the timeout.
+            let _ = tokio::time::timeout_at(pause_end, moved_on).await;
+        }
+    }
+
     /// Admits a new connection, and evicts an older one if necessary.
     pub(crate) fn admit(
         self: &Arc<UnauthenticatedConnections>,
         from: Option<IpAddr>,
+        free_slots: usize,
     ) -> UnauthenticatedConnection {
         let from = from.map(network);
         let (sender, evicted) = oneshot::channel();
-        let mut waiting = self.0.lock();
-        let of_address = || waiting.entries.iter().enumerate().filter(|(_, entry)| entry.from == from);
-        let pushed_out = if of_address().count() >= PER_ADDRESS_MAX {
-            of_address().next().map(|(index, _)| index)
-        } else {
-            (waiting.entries.len() >= UNAUTHENTICATED_MAX).then_some(0)
-        };
-        if let Some(index) = pushed_out {
+        let mut waiting = self.waiting.lock();
+        if let Some(index) = waiting.victim(from, free_slots) {
             waiting.entries.remove(index);
         }
         let number = waiting.next;
@@ -108,9 +152,10 @@ impl UnauthenticatedConnection {
 
 impl Drop for UnauthenticatedConnection {
     fn drop(&mut self) {
-        let mut waiting = self.all.0.lock();
+        let mut waiting = self.all.waiting.lock();
         if let Some(index) = waiting.entries.iter().position(|entry| entry.number == self.number) {
             waiting.entries.remove(index);
+            self.all.moved_on.notify_waiters();
         }
     }
 }
@@ -144,7 +189,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unauthenticated_connection_times_out() {
-        let mut unauthenticated = Arc::<UnauthenticatedConnections>::default().admit(None);
+        let mut unauthenticated = Arc::<UnauthenticatedConnections>::default().admit(None, 0);
         assert_eq!(overdue(&mut unauthenticated), None);
         assert_eq!(unauthenticated.overdue().await, Overdue::Late);
     }
@@ -152,8 +197,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_crowd_from_one_address_pushes_out_its_own_oldest_and_nobody_elses() {
         let connections = Arc::<UnauthenticatedConnections>::default();
-        let mut other = connections.admit(address("10.0.0.2"));
-        let mut crowd: Vec<_> = (0..2_000).map(|_| connections.admit(address("10.0.0.1"))).collect();
+        let mut other = connections.admit(address("10.0.0.2"), 0);
+        let mut crowd: Vec<_> = (0..2_000).map(|_| connections.admit(address("10.0.0.1"), 0)).collect();
         assert_eq!(overdue(&mut other), None);
         let stay = crowd.iter_mut().map(|connection| overdue(connection).is_none()).collect::<Vec<_>>();
         let (gone, stay) = stay.split_at(stay.len() - PER_ADDRESS_MAX);
@@ -165,13 +210,43 @@ mod tests {
         let unauthenticated = Arc::<UnauthenticatedConnections>::default();
         let from = |number: usize| Some(IpAddr::from([10, 0, (number >> 8) as u8, number as u8]));
         let mut crowd: Vec<_> =
-            (0..UNAUTHENTICATED_MAX).map(|number| unauthenticated.admit(from(number))).collect();
+            (0..UNAUTHENTICATED_MAX).map(|number| unauthenticated.admit(from(number), 0)).collect();
         drop(crowd.pop());
-        let _first = unauthenticated.admit(address("10.1.0.1"));
+        let _first = unauthenticated.admit(address("10.1.0.1"), 0);
         assert_eq!(overdue(&mut crowd[0]), None);
-        let _second = unauthenticated.admit(address("10.1.0.1"));
+        let _second = unauthenticated.admit(address("10.1.0.1"), 0);
         assert_eq!(overdue(&mut crowd[0]), Some(Overdue::Crowded));
         assert_eq!(overdue(&mut crowd[1]), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_beyond_the_free_slots_waits_for_its_own_connections_to_move_on() {
+        let (connections, mut burst) = (Arc::<UnauthenticatedConnections>::default(), Vec::new());
+        for _ in 0..2_000 {
+            connections.wait_for_room(None, || 100).await;
+            let mut connection = connections.admit(None, 100);
+            burst.push(tokio::spawn(async move {
+                tokio::time::timeout(Duration::from_millis(100), connection.overdue()).await.ok()
+            }));
+        }
+        for connection in burst {
+            assert_eq!(connection.await.unwrap(), None);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_connections_pause_the_port_once_in_a_period() {
+        let (connections, mut silent) = (Arc::<UnauthenticatedConnections>::default(), Vec::new());
+        for _ in 0..2 {
+            let began = Instant::now();
+            for _ in 0..2_000 {
+                connections.wait_for_room(None, || 100).await;
+                silent.push(connections.admit(None, 100));
+            }
+            assert_eq!(began.elapsed(), PAUSE_MAX);
+            assert_eq!(connections.waiting.lock().entries.len(), PER_ADDRESS_MAX + 100);
+            tokio::time::advance(PAUSE_PERIOD - PAUSE_MAX).await;
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@
 use crate::base::{config, descriptors, niceness};
 use crate::node::inbox::{DriverHandle, Input};
 use crate::observability::metrics::Metrics;
+use crate::observability::telemetry::keys::redacted;
 use bytes::Bytes;
 use merganser_core::base::id::Ticket;
 use merganser_core::model::catalog::{Catalog, Compaction, Protocol};
@@ -259,8 +260,12 @@ impl ScanJob {
             }
             ScanJob::Excise(keys, seen) => match db.excise(&keys, seen) {
                 Ok(pieces) => {
-                    let (from, to) = (keys.from.escape_ascii(), keys.to.escape_ascii());
-                    tracing::info!(%from, %to, pieces, "damage_repaired");
+                    tracing::info!(
+                        from = redacted(&keys.from),
+                        to = redacted(&keys.to),
+                        pieces,
+                        "damage_repaired"
+                    );
                 }
                 Err(error) => tracing::warn!(%error, "cannot remove damaged data that was already repaired"),
             },

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The listener binds to loopback by default, where it needs no authentication. On any other address,
-//! `/metrics` requires the `metrics` right once the cluster has principals. The endpoints are read-only,
+//! `/metrics` requires the `metrics` right, unless the client port is open to everyone too. The endpoints are read-only,
 //! expose no keys, values or secrets, and do not use TLS.
 
 use crate::base::config::Config;
@@ -75,10 +75,11 @@ pub(crate) async fn serve(listener: tokio::net::TcpListener, monitoring: Arc<Mon
             }
         };
         let monitoring = Arc::clone(&monitoring);
+        let caller = if monitoring.directory.tls.is_some() { Caller::anonymous } else { Caller::at };
         tokio::spawn(async move {
             let answer = service_fn(|request| {
                 let monitoring = Arc::clone(&monitoring);
-                let unauthenticated = (!is_local).then(|| Caller::at(from));
+                let unauthenticated = (!is_local).then(|| caller(from));
                 async move { Ok::<_, Infallible>(monitoring.answer(&request, unauthenticated.as_ref()).await) }
             });
             let mut http = hyper::server::conn::http1::Builder::new();

@@ -116,6 +116,25 @@ async fn requests_on_one_connection_are_answered_in_order() {
 }
 
 #[tokio::test]
+async fn a_burst_of_connections_from_one_address_is_served() {
+    let (_cluster, http) = node("lww").await;
+    let mut burst = Vec::new();
+    for _ in 0..300 {
+        burst.push(TcpStream::connect(&http.address).await.unwrap());
+    }
+    // The node accepts in order, so it has now accepted them all.
+    http.get(&key("a")).await.is(404);
+    for socket in &mut burst {
+        socket.write_all(head("GET", &key("a"), "connection: close\r\n\r\n").as_bytes()).await.unwrap();
+    }
+    for mut socket in burst {
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 404"), "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn a_key_above_its_rate_limit_says_when_to_retry() {
     let (_cluster, http) = node("lww").await;
     http.send("PATCH", "/v1/keyspaces/k", &[], r#"{"key_rate_max": 1}"#).await.is(200);

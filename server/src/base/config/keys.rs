@@ -125,8 +125,8 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.dir",
         "—",
-        "Data directory, relative to the configuration file. It is created if missing, and only one \
-         process can use it at a time.",
+        "Data directory, relative to the configuration file. It is created if missing, and each start \
+         closes it to other accounts. Only one process can use it at a time.",
     ),
     key(
         "tls.dir",
@@ -137,7 +137,8 @@ pub const KEYS: &[Key] = &[
     key(
         "tls.anonymous_clients",
         "false",
-        "Accept clients that present no certificate. Nodes always need one.",
+        "Accept clients that present no certificate. They have only the rights of their access token and of \
+         `anyone`, so none in a cluster without users. Nodes always need a certificate.",
     ),
     key(
         "tls.insecure",
@@ -345,7 +346,8 @@ pub const KEYS: &[Key] = &[
         "log.level",
         "info",
         "Log level: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as \
-         `info,merganser_server=debug`.",
+         `info,merganser_server=debug`. Text from plugins may quote keys and values, so it is logged only if the \
+         filter names `merganser::plugin`.",
     ),
     key("log.format", "text", "Log format: `text` or `json`."),
     key(

@@ -104,6 +104,28 @@ fn a_refusal_names_the_right_and_who_lacks_it() {
 }
 
 #[test]
+fn an_anonymous_caller_has_only_granted_rights() {
+    let access = Arc::new(Access::new(|| Duration::ZERO, None, Arc::default()));
+    let caller = Caller::anonymous(([10, 0, 0, 9], 4_000).into());
+    let admit = || {
+        let version = tonic::codegen::http::Version::HTTP_2;
+        access
+            .admit("/merganser.v1.Kv/Get", version, &HeaderMap::new(), Some(&caller))
+            .err()
+            .map(|it| it.code())
+    };
+    assert_eq!(admit(), Some(Code::ResourceExhausted), "a client tries another node");
+    access.mark_joined();
+    assert_eq!(admit(), Some(Code::Unauthenticated));
+    let requester = access.requester("a.B/C", &HeaderMap::new(), Some(&caller));
+    assert!(!requester.has(Right::Read, "public") && !requester.has_anywhere(Right::Read));
+    requester.may(Right::Metrics, "").unwrap_err();
+    access.follow(&catalog(1, vec![principal(ANYONE, &["read:public"], &[])]));
+    assert_eq!(admit(), None);
+    assert!(requester.has(Right::Read, "public") && !requester.has(Right::Write, "public"));
+}
+
+#[test]
 fn new_catalog_applies_to_requests_in_flight() {
     let access = Arc::new(Access::new(|| Duration::ZERO, None, Arc::default()));
     let (before, requester) = (Instant::now(), with_header(&access, "Bearer t"));
@@ -123,7 +145,7 @@ async fn changes_and_refusals_are_in_the_audit_log_and_tokens_are_not() {
     let requester = with_header(&access, "Bearer secret");
     let what = || json!({ "keyspace": "carts" });
     requester.change(what(), async { Ok(()) }).await.unwrap();
-    let refused: Result<(), Status> = Err(Status::aborted("others came first"));
+    let refused: Result<(), Status> = Err(Status::aborted("the key secret has changed"));
     requester.change(what(), async { refused }).await.unwrap_err();
     drop(
         tokio::time::timeout(
@@ -140,7 +162,7 @@ async fn changes_and_refusals_are_in_the_audit_log_and_tokens_are_not() {
     let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let outcomes: Vec<&str> = lines.iter().filter_map(|line| line["outcome"].as_str()).collect();
     let unknown = "unknown: the client disconnected first";
-    assert_eq!(outcomes, ["done", "failed: others came first", unknown, "ada lacks the right write:carts"]);
+    assert_eq!(outcomes, ["done", "failed: Aborted", unknown, "ada lacks the right write:carts"]);
     let shown = format!("token {}", TokenHash::of(b"secret"));
     for line in &lines {
         let told = [&line["who"], &line["shown"], &line["from"], &line["call"], &line["node"]];

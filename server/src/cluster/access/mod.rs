@@ -7,13 +7,13 @@
 //!                          └─ refused and audited                            └─ refused and audited
 //! ```
 //!
-//! The guard attaches a [`Requester`] to each request. A cluster without principals (users) is open. Once it
-//! has principals, everything that is not granted is denied. The rights themselves are defined by the catalog
-//! in core.
+//! The guard attaches a [`Requester`] to each request. A cluster without principals (users) is open to the
+//! holders of its certificates, or to everyone if it uses plaintext. Otherwise, everything that is not granted is
+//! denied. The rights themselves are defined by the catalog in core.
 //!
 //! A check costs one hash of the access token and a few lookups in an immutable snapshot. Long streams are
 //! checked against the current rules, not those in force when they began. A node that has not yet learned of
-//! any principal admits everybody; when it does learn of one, it refuses the admitted requests that it has
+//! any principal is open too; when it does learn of one, it refuses the admitted requests that it has
 //! not started.
 
 mod audit;
@@ -33,6 +33,7 @@ use parking_lot::RwLock;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tonic::codegen::http::{HeaderMap, header::AUTHORIZATION};
@@ -49,6 +50,8 @@ pub(crate) struct Access {
     rules: RwLock<Arc<AccessRules>>,
     /// When this node first learned of a principal.
     closed_at: OnceLock<Instant>,
+    /// Whether this node has joined its cluster since it started.
+    has_joined: AtomicBool,
     /// Time since the Unix epoch.
     wall: fn() -> Duration,
     /// `None` in tests that keep no audit log.
@@ -86,7 +89,13 @@ enum Subject<'a> {
 impl Access {
     /// Creates the state of an open cluster. It stays open until [`Access::follow`] sees principals.
     pub(crate) fn new(wall: fn() -> Duration, audit: Option<Audit>, metrics: Arc<Metrics>) -> Access {
-        Access { rules: RwLock::default(), closed_at: OnceLock::new(), wall, audit, metrics }
+        let (rules, closed_at, has_joined) = Default::default();
+        Access { rules, closed_at, has_joined, wall, audit, metrics }
+    }
+
+    /// Records that this node has joined, and so would know of the cluster's principals.
+    pub(crate) fn mark_joined(&self) {
+        self.has_joined.store(true, Ordering::Relaxed);
     }
 
     /// Checks requests against `catalog` from now on.
@@ -98,7 +107,7 @@ impl Access {
         }
     }
 
-    /// Returns whether the cluster has no principals yet, so that everything is allowed.
+    /// Returns whether the cluster has no principals yet.
     pub(crate) fn is_open(&self) -> bool {
         self.rules().is_open()
     }
@@ -137,7 +146,16 @@ impl Access {
         };
         let address = caller.and_then(|caller| caller.address);
         let trace = headers.get("traceparent").and_then(|value| TraceParent::read(value.as_bytes()));
-        Requester { access: Arc::clone(self), credential, address, call, since: Instant::now(), trace }
+        let is_anonymous = caller.is_some_and(|caller| caller.is_anonymous);
+        Requester {
+            access: Arc::clone(self),
+            credential,
+            is_anonymous,
+            address,
+            call,
+            since: Instant::now(),
+            trace,
+        }
     }
 }
 
@@ -189,7 +207,7 @@ impl AccessRules {
             // This lets an operator who has lost all access tokens get in from a node.
             Subject::Node(_) => matches!(right, Right::Operator | Right::Metrics),
         };
-        self.is_open() || own || self.by_name.get(ANYONE).is_some_and(|anyone| anyone.may(right, keyspace))
+        own || self.by_name.get(ANYONE).is_some_and(|anyone| anyone.may(right, keyspace))
     }
 }
 
@@ -215,6 +233,8 @@ pub(crate) enum Who {
 pub(crate) struct Requester {
     access: Arc<Access>,
     credential: Credential,
+    /// See [`Caller::is_anonymous`].
+    is_anonymous: bool,
     address: Option<SocketAddr>,
     /// `package.Service/Method`.
     call: &'static str,
@@ -231,17 +251,28 @@ impl Requester {
         requester.ok_or_else(|| Status::internal("the request did not pass through access control"))
     }
 
+    /// Returns whether the requester may do everything, because the cluster has no principals.
+    fn is_unrestricted(&self, rules: &AccessRules) -> bool {
+        rules.is_open() && !self.is_anonymous
+    }
+
+    /// Returns whether the requester needs a grant, of which this node cannot know yet.
+    pub(crate) fn awaits_rules(&self) -> bool {
+        self.is_anonymous && !self.access.has_joined.load(Ordering::Relaxed) && self.access.is_open()
+    }
+
     /// Returns whether the requester currently has the right. `keyspace` is empty for cluster-wide rights.
     pub(crate) fn has(&self, right: Right, keyspace: &str) -> bool {
         let rules = self.access.rules();
-        rules.allows(&rules.authenticate(&self.credential, self.access.now_ms()), right, keyspace)
+        self.is_unrestricted(&rules)
+            || rules.allows(&rules.authenticate(&self.credential, self.access.now_ms()), right, keyspace)
     }
 
     /// Returns whether the requester currently has the right in at least one keyspace.
     pub(crate) fn has_anywhere(&self, right: Right) -> bool {
         let rules = self.access.rules();
         let has = |principal: &Principal| principal.grants.iter().any(|grant| grant.right == right);
-        rules.is_open()
+        self.is_unrestricted(&rules)
             || matches!(rules.authenticate(&self.credential, self.access.now_ms()), Subject::Principal(it) if has(it))
             || rules.by_name.get(ANYONE).is_some_and(|anyone| has(anyone))
     }
@@ -249,7 +280,7 @@ impl Requester {
     /// Like [`Requester::has`], but a missing right is an error, and is counted and audited.
     pub(crate) fn may(&self, right: Right, keyspace: &str) -> Result<(), MissingRight> {
         let rules = self.access.rules();
-        if rules.is_open() {
+        if self.is_unrestricted(&rules) {
             return Ok(());
         }
         let known = rules.authenticate(&self.credential, self.access.now_ms());
@@ -263,13 +294,16 @@ impl Requester {
         Err(missing)
     }
 
-    /// Fails unless the cluster is open, the requester is authenticated, or anonymous users have some right.
-    /// The error is the reason.
+    /// Fails unless the requester is unrestricted or authenticated, or `anyone` has some right. The error is the
+    /// reason.
     pub(crate) fn check_authentication(&self) -> Result<(), &'static str> {
         let rules = self.access.rules();
         let is_known = !matches!(rules.authenticate(&self.credential, self.access.now_ms()), Subject::Nobody);
         let why = match &self.credential {
-            _ if rules.is_open() || is_known => return Ok(()),
+            _ if self.is_unrestricted(&rules) || is_known => return Ok(()),
+            _ if rules.is_open() => {
+                "authentication required: the cluster has no users, so present a client certificate"
+            }
             // Refused even if anonymous access is allowed, because the sender believes that the token is
             // valid.
             Credential::Token(_) => {
@@ -330,7 +364,8 @@ impl Requester {
         let result = change.await;
         noted.outcome = match &result {
             Ok(_) => Ok(()),
-            Err(status) => Err(format!("failed: {}", status.message())),
+            // The message may quote keys and values.
+            Err(status) => Err(format!("failed: {:?}", status.code())),
         };
         result
     }

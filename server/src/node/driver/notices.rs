@@ -3,6 +3,8 @@
 use super::Driver;
 use crate::base::restored;
 use crate::node::store;
+use crate::observability::telemetry::PLUGIN_TARGET;
+use crate::observability::telemetry::keys::{key_hash, redacted};
 use merganser_core::protocol::event::Notice;
 
 impl Driver {
@@ -27,6 +29,7 @@ impl Driver {
             Notice::HintsReplayed { target } => tracing::info!(target = ?target, "hints_home"),
             Notice::ReadRepair { .. } => m.notices_read_repair.add(1),
             Notice::Joined { recognised } => {
+                self.access.mark_joined();
                 self.directory.follow_plugins(&self.node);
                 self.serving.send_replace(self.node.accepts_requests());
                 tracing::info!(recognised, "joined");
@@ -92,49 +95,56 @@ impl Driver {
             Notice::Forgotten { node, disk } => tracing::warn!(?node, ?disk, "member_disk_is_forgotten"),
             Notice::WroteBack { keyspace, key } => {
                 m.notices_wrote_back.add(1);
-                tracing::debug!(keyspace, key = %key.escape_ascii(), "resolution_stored");
+                tracing::debug!(keyspace, key_blake3 = %key_hash(key), "resolution_stored");
             }
             Notice::PluginFailed { plugin, keyspace, reason } => {
-                tracing::warn!(%plugin, keyspace, reason, "plugin_failed");
+                tracing::warn!(%plugin, keyspace, advice = "see `merganser plugin logs`", "plugin_failed");
+                tracing::warn!(target: PLUGIN_TARGET, %plugin, keyspace, "{reason}");
             }
             Notice::Quarantined { keyspace, key, reason } => {
-                tracing::warn!(keyspace, key = %key.escape_ascii(), reason, "operand_set_aside");
+                tracing::warn!(keyspace, key_blake3 = %key_hash(key), "operand_set_aside");
+                tracing::warn!(target: PLUGIN_TARGET, keyspace, "{reason}");
             }
             Notice::BreakerTripped { keyspace, key } => {
                 m.notices_breaker.add(1);
-                tracing::warn!(keyspace, key = %key.escape_ascii(), "resolutions_stopped");
+                tracing::warn!(keyspace, key_blake3 = %key_hash(key), "resolutions_stopped");
             }
             Notice::LargeContext { keyspace, key, spans } => {
                 m.notices_large_context.add(1);
-                tracing::warn!(keyspace, key = %key.escape_ascii(), spans, "large_context");
+                tracing::warn!(keyspace, key_blake3 = %key_hash(key), spans, "large_context");
             }
             Notice::KeyTooLarge { keyspace, key, size_bytes } => {
                 m.notices_key_too_large.add(1);
-                tracing::warn!(keyspace, key = %key.escape_ascii(), size_bytes, "key_too_large");
+                tracing::warn!(keyspace, key_blake3 = %key_hash(key), size_bytes, "key_too_large");
             }
             Notice::CorruptRecord { key, reason } => {
                 m.notices_corrupt_record.add(1);
-                tracing::error!(storage_key = %key.escape_ascii(), reason, "corrupt_record");
+                tracing::error!(storage_key = redacted(key), reason, "corrupt_record");
             }
             Notice::RangeLost { keyspace, from, to, peers } => {
                 m.notices_range_lost.add(1);
-                let (from, to) = (from.escape_ascii(), to.escape_ascii());
-                tracing::error!(keyspace, %from, %to, ?peers, "keys_may_be_lost");
+                tracing::error!(
+                    keyspace,
+                    from = redacted(from),
+                    to = redacted(to),
+                    ?peers,
+                    "keys_may_be_lost"
+                );
             }
             Notice::Amnesia { seen, issued } => {
                 m.notices_amnesia.add(1);
                 tracing::error!(%seen, issued, "amnesia");
             }
             Notice::Divergence { keyspace, key, mine, theirs, peer, suspect } => {
-                let key = key.escape_ascii();
-                tracing::error!(keyspace, %key, ?mine, ?theirs, ?peer, ?suspect, "replicas_diverge");
+                let key_blake3 = key_hash(key);
+                tracing::error!(keyspace, %key_blake3, ?mine, ?theirs, ?peer, ?suspect, "replicas_diverge");
             }
             Notice::LeafCorrected { keyspace, slot } => {
                 tracing::error!(keyspace = keyspace.0, slot = slot.0, "leaf_corrected");
             }
             Notice::DotReused { dot, key } => {
                 m.notices_dot_reused.add(1);
-                tracing::error!(%dot, storage_key = %key.escape_ascii(), "dot_reused");
+                tracing::error!(%dot, storage_key = redacted(key), "dot_reused");
             }
         }
     }

@@ -3,6 +3,7 @@
 //! Debug and trace lines are never limited. Lines from plugins are exempt too, because they all share one
 //! call site and are limited where they are produced.
 
+use super::PLUGIN_TARGET;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
@@ -16,8 +17,6 @@ use tracing_subscriber::layer::Context;
 /// Maximum number of lines logged per call site and period.
 const LOGGED_MAX: u32 = 20;
 const PERIOD: Duration = Duration::from_secs(10);
-/// The target of the lines of plugins.
-const PLUGIN_TARGET: &str = "merganser::plugin";
 
 /// The rate limiter's state for each call site.
 #[derive(Default)]

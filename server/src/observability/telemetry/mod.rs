@@ -5,6 +5,7 @@
 //! the service manager.
 
 mod flood;
+pub(crate) mod keys;
 mod lines;
 
 use crate::base::config::{Log, LogFormat};
@@ -31,9 +32,12 @@ impl Drop for Telemetry {
     }
 }
 
+/// The target of text that plugins have written. It may quote keys and values, so `log.level` must ask for it.
+pub(crate) const PLUGIN_TARGET: &str = "merganser::plugin";
+
 /// Installs the process's subscriber, unless there is one.
 pub(crate) fn start(log: &Log) -> io::Result<Telemetry> {
-    let filter = EnvFilter::try_new(&log.level).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = filter(&log.level);
     let flood = Arc::new(Flood::default());
     let told = Arc::clone(&flood);
     let lines = Lines::start(io::stderr(), lost(log.format), move || report_suppressed(&told))?;
@@ -52,6 +56,11 @@ pub(crate) fn start(log: &Log) -> io::Result<Telemetry> {
         return Ok(Telemetry(None));
     }
     Ok(Telemetry(Some(lines)))
+}
+
+fn filter(level: &str) -> EnvFilter {
+    // A later directive for the same target replaces the first.
+    EnvFilter::new(format!("{PLUGIN_TARGET}=off,{level}"))
 }
 
 /// Logs how many lines the rate limiter has suppressed.
@@ -80,4 +89,22 @@ pub(crate) fn print_line(line: String) {
         let mut out = io::stdout().lock();
         let _ = writeln!(out, "{line}").and_then(|()| out.flush());
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_from_plugins_is_logged_only_on_request() {
+        for (level, is_logged) in [("info", false), ("trace", false), ("info,merganser::plugin=warn", true)] {
+            tracing::subscriber::with_default(tracing_subscriber::registry().with(filter(level)), || {
+                assert_eq!(
+                    tracing::enabled!(target: PLUGIN_TARGET, tracing::Level::ERROR),
+                    is_logged,
+                    "{level}"
+                );
+            });
+        }
+    }
 }

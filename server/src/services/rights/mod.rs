@@ -55,6 +55,9 @@ impl Access {
 fn authorize(requester: &Requester, needs: Needs) -> Result<(), Status> {
     match needs {
         Needs::Nothing => Ok(()),
+        _ if requester.awaits_rules() => {
+            Err(problem::overloaded("this node has not joined its cluster yet", RETRY_AFTER_MS))
+        }
         Needs::Right(right) => {
             requester.require_authentication(Some(right))?;
             requester.must(right, "")

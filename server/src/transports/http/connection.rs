@@ -8,6 +8,7 @@ use super::body::{LINGER, LINGER_BYTES_MAX};
 use crate::net::accept::{Caller, Socket};
 use crate::observability::metrics::Metrics;
 use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -89,8 +90,13 @@ async fn answer(
     caller: Caller,
     mut request: hyper::Request<Incoming>,
 ) -> hyper::Response<Body> {
-    request.extensions_mut().insert(caller);
-    api.answer(request.map(Body::new)).await
+    request.extensions_mut().insert(caller.clone());
+    let mut response = api.answer(request.map(Body::new)).await;
+    // This makes room for the connections that wait to be accepted.
+    if !caller.has_slot() {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
 }
 
 /// What a connection is waiting for.
