@@ -6,7 +6,7 @@ use crate::output::Output;
 use anyhow::Result;
 use futures::future::join_all;
 use merganser_client::{Builder, Client, Keyspace, Tls, Token};
-use std::{io::Write as _, net::SocketAddr, path::Path};
+use std::{io::Write as _, path::Path};
 use tracing_subscriber::{
     Layer as _,
     filter::{LevelFilter, Targets},
@@ -28,8 +28,6 @@ pub(crate) fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T>
     done
 }
 
-/// Where `merganser dev` puts the client certificates by default.
-const DEV_CLIENT_DIR: &str = "merganser-data/client";
 /// The environment variable in which tools pass the parent span of a command.
 const TRACEPARENT: &str = "TRACEPARENT";
 /// The value of --tls that selects plaintext.
@@ -106,7 +104,6 @@ impl Global {
     }
 
     pub(crate) fn tls(&self) -> Result<Option<Tls>> {
-        let are_local = self.addresses.iter().all(|address| is_local(address));
         let dir = match &self.tls {
             Some(given) if given == Path::new(PLAINTEXT) => return Ok(None),
             Some(given) if given.as_os_str().eq_ignore_ascii_case(PLAINTEXT) && !given.is_dir() => {
@@ -116,11 +113,10 @@ impl Global {
                 let hint = "set it to a directory of certificates, or to `none` for plaintext, or unset it";
                 return Err(Failure::usage("MERGANSER_TLS is empty", hint).into());
             }
-            Some(given) => given,
-            None if Path::new(DEV_CLIENT_DIR).is_dir() && are_local => Path::new(DEV_CLIENT_DIR),
-            None => return Ok(None),
+            Some(given) => Some(given.clone()),
+            None => crate::local_certificates::find(&self.addresses),
         };
-        Ok(Some(Tls::read(dir)?))
+        Ok(dir.map(Tls::read).transpose()?)
     }
 
     /// Returns a client that contacts only the nodes given by --node, in order. An operator who queries a troubled
@@ -137,13 +133,6 @@ impl Global {
             None => admin,
         })
     }
-}
-
-/// Returns whether the address is on this machine, without a DNS lookup.
-fn is_local(address: &str) -> bool {
-    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-    address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
-        || address.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
 }
 
 /// Reads the access token from `MERGANSER_TOKEN`, and warns once if the variable is empty. An empty variable

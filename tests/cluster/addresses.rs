@@ -3,7 +3,7 @@
 use crate::eventually;
 use crate::members::{Operator, free_address};
 use anyhow::ensure;
-use merganser_client::{Client, Quorum};
+use merganser_client::Quorum;
 use merganser_examples::ensure_keyspace;
 use serde_json::Value;
 use std::process::Stdio;
@@ -31,7 +31,7 @@ async fn failure(operator: &Operator<'_>, words: &str) -> anyhow::Result<String>
 async fn all_agree(operator: &Operator<'_>, nodes: &[(&str, &String)]) {
     for (asked, at) in nodes {
         eventually(&format!("{asked} follows"), async || {
-            let topology = Client::connect([*at]).await?.topology();
+            let topology = operator.client()?.connect([*at]).await?.topology();
             for (name, address) in nodes {
                 let is_it =
                     |it: &merganser_client::Member| it.name == *name && *it.address == **address && it.up;
@@ -59,7 +59,7 @@ async fn three_nodes(operator: &Operator<'_>, [b, c]: [&String; 2]) -> [Child; 3
         Value::Array(Vec::new())
     );
     operator.run(&format!("{} --wait", operator.preview("--add b --add c").await)).await;
-    let client = Client::connect([&operator.node]).await.unwrap();
+    let client = operator.client().unwrap().connect([&operator.node]).await.unwrap();
     eventually("the key is written", async || {
         ensure_keyspace(&client.admin(), "k", "lww").await?;
         Ok(client.keyspace("k").with_write(Quorum::All).put_blind("key", "value").await?)
@@ -68,9 +68,16 @@ async fn three_nodes(operator: &Operator<'_>, [b, c]: [&String; 2]) -> [Child; 3
     nodes
 }
 
-async fn read_from_all(address: &str) {
+async fn read_from_all(operator: &Operator<'_>, address: &str) {
     eventually("all replicas answer", async || {
-        let entry = Client::connect([address]).await?.keyspace("k").with_read(Quorum::All).get("key").await?;
+        let entry = operator
+            .client()?
+            .connect([address])
+            .await?
+            .keyspace("k")
+            .with_read(Quorum::All)
+            .get("key")
+            .await?;
         ensure!(entry.value()?.is_some_and(|value| &value[..] == b"value"));
         Ok(())
     })
@@ -117,7 +124,7 @@ async fn members_and_later_joiners_follow_a_founder_and_an_invited_node_that_mov
     });
     let _node_d = ready(&operator, &format!("--join {}", token.await.trim())).await;
     all_agree(&operator, &[("a", &a), ("b", &b), ("c", &c), ("d", &d)]).await;
-    read_from_all(&d).await;
+    read_from_all(&operator, &d).await;
 }
 
 #[tokio::test]
@@ -146,7 +153,7 @@ async fn a_member_that_lost_its_directory_is_noticed_as_a_second_cluster_and_can
         .await;
     }
     eventually("clients are kept away", async || {
-        let topology = Client::connect([&operator.node]).await?.topology();
+        let topology = operator.client()?.connect([&operator.node]).await?.topology();
         ensure!(topology.members().all(|member| *member.address != *b));
         Ok(())
     })
@@ -163,13 +170,13 @@ async fn a_member_that_lost_its_directory_is_noticed_as_a_second_cluster_and_can
     lose(&mut second_cluster, "b").await;
     let _node_b = return_as("cluster invite b --again".into()).await;
     all_agree(&operator, &[("a", &operator.node), ("b", &b), ("c", &c)]).await;
-    read_from_all(&b).await;
+    read_from_all(&operator, &b).await;
 
     // The founder can return too, even at another address.
     lose(&mut node_a, "a").await;
     let _node_a = return_as(format!("cluster invite a --again --address {new_a} --node {c}")).await;
     all_agree(&operator, &[("a", &new_a), ("b", &b), ("c", &c)]).await;
-    read_from_all(&new_a).await;
+    read_from_all(&operator, &new_a).await;
 }
 
 #[tokio::test]
@@ -178,13 +185,16 @@ async fn a_node_with_its_own_configuration_joins_and_returns_with_one_command_li
     let dir = tempfile::tempdir().unwrap();
     let (operator, b) = (Operator { dir: dir.path(), node: free_address() }, free_address());
     let _founder = ready(&operator, &format!("--address {}", operator.node)).await;
+    operator.run("cert node b").await;
     let flags = format!(
         "--config merganser-a/node.toml --join --address {b} --set node.name=b --set storage.dir=../b \
+         --set tls.dir=../certs/nodes/b \
          --set listen.client={b} --set listen.peer=127.0.0.1:{}",
         b.parse::<std::net::SocketAddr>().unwrap().port() + 100
     );
     let refused = async || {
-        let status = Client::connect([&operator.node]).await?.admin().status_of(&operator.node).await?;
+        let status =
+            operator.client()?.connect([&operator.node]).await?.admin().status_of(&operator.node).await?;
         let counter = status.metrics.iter().find(|metric| metric.name == "links_refused_node");
         anyhow::Ok(counter.map_or(0.0, |metric| metric.value))
     };

@@ -5,7 +5,7 @@
 use crate::eventually;
 use crate::members::{Operator, free_address};
 use anyhow::ensure;
-use merganser_client::{Client, Error, Quorum};
+use merganser_client::{Error, Quorum};
 use merganser_examples::{ensure_keyspace, wait_for_plugin};
 use std::path::PathBuf;
 use std::process::Command;
@@ -54,7 +54,7 @@ async fn exhaustive_a_full_cluster_shows_the_way_out() {
     let mut nodes =
         vec![operator.serve(&format!("--address {} --dir a/node {SMALL_STORAGE}", operator.node))];
     let client = eventually("the founder serves", async || {
-        let client = Client::builder().connect([&operator.node]).await?;
+        let client = operator.client()?.connect([&operator.node]).await?;
         ensure_keyspace(&client.admin(), "bulk", "lww").await?;
         Ok(client)
     });

@@ -3,7 +3,7 @@
 use crate::{direct, eventually, executable, text};
 use anyhow::ensure;
 use merganser_client::proto::{Edit, edit::Change, edit::Plain};
-use merganser_client::{Admin, Client, Keyspace};
+use merganser_client::{Admin, Builder, Client, Keyspace, Tls};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use merganser_launcher::Port;
 use serde_json::Value;
@@ -53,6 +53,11 @@ impl Operator<'_> {
             .args(words.split(' '))
             .kill_on_drop(true);
         command
+    }
+
+    /// Returns a client's builder with the certificate that the first `serve` has created.
+    pub(crate) fn client(&self) -> anyhow::Result<Builder> {
+        Ok(Client::builder().tls(Tls::read(self.dir.join("certs/clients/operator"))?))
     }
 
     pub(crate) fn serve(&self, words: &str) -> Child {
@@ -141,7 +146,7 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
     let operator = Operator { dir: dir.path(), node: free_address() };
     let mut founder = operator.serve(&format!("--address {}", operator.node));
     let client = eventually("the founder serves", async || {
-        let client = Client::builder().connect([&operator.node]).await?;
+        let client = operator.client()?.connect([&operator.node]).await?;
         ensure_keyspace(&client.admin(), "kept", "siblings").await?;
         Ok(client)
     });
@@ -193,7 +198,7 @@ async fn keys_move_arc_by_arc_as_sorted_runs_and_bypass_the_receivers_log() {
     let operator = Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {} --set repair.arc_mb=1", operator.node));
     let client = eventually("the founder serves", async || {
-        let client = Client::builder().connect([&operator.node]).await?;
+        let client = operator.client()?.connect([&operator.node]).await?;
         ensure_keyspace(&client.admin(), "kept", "siblings").await?;
         Ok(client)
     });

@@ -28,7 +28,7 @@ async fn add(client: &Client, element: &str) {
 /// Creates a keyspace of each type, and adds tea.
 async fn start(operator: &Operator<'_>) -> Client {
     let client =
-        eventually("the node serves", async || Ok(Client::builder().connect([&operator.node]).await?)).await;
+        eventually("the node serves", async || Ok(operator.client()?.connect([&operator.node]).await?)).await;
     for (name, ..) in CASES {
         operator.run(&format!("--timeout 60s keyspace create {name} --policy {name}")).await;
     }

@@ -21,12 +21,20 @@ pub(crate) fn succeeds(command: &mut Command) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
+/// Puts the Debian package's configuration into `dir`, with the files that its installation creates.
+fn configure_as_debian(dir: &Path) {
+    std::fs::copy(file("packaging/debian/node.toml"), dir.join("node.toml")).unwrap();
+    succeeds(merganser(dir).args(["cert", "--dir", "local-certs", "ca", "local"]));
+    succeeds(merganser(dir).args(["cert", "--dir", "local-certs", "node", "a"]));
+    std::fs::copy(dir.join("local-certs/cluster.secret"), dir.join("cluster.secret")).unwrap();
+}
+
 #[test]
 fn the_configurations_of_packages_are_right() {
     let dir = tempfile::tempdir().unwrap();
     succeeds(merganser(dir.path()).args(["cert", "ca", "compose"]));
     succeeds(merganser(dir.path()).args(["cert", "node", "a", "b", "c", "--address", "a,b,c"]));
-    std::fs::copy(dir.path().join("certs/cluster.secret"), dir.path().join("cluster.secret")).unwrap();
+    configure_as_debian(dir.path());
     let of_compose: Vec<String> = ["a", "b", "c"]
         .iter()
         .flat_map(|name| [format!("node.name={name}"), format!("tls.dir=certs/nodes/{name}")])
@@ -83,8 +91,7 @@ fn a_node_notifies_the_service_manager_when_ready_and_when_stopping() {
         }
         assert!(message.starts_with("STATUS="), "{message}");
     };
-    std::fs::copy(file("packaging/debian/node.toml"), dir.path().join("node.toml")).unwrap();
-    std::fs::write(dir.path().join("cluster.secret"), "of this test, and of nobody else").unwrap();
+    configure_as_debian(dir.path());
     let any_port = [
         "storage.dir=data",
         "listen.client=127.0.0.1:0",
@@ -113,8 +120,7 @@ fn a_node_notifies_the_service_manager_when_ready_and_when_stopping() {
 #[test]
 fn a_node_that_is_still_starting_stops_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::copy(file("packaging/debian/node.toml"), dir.path().join("node.toml")).unwrap();
-    std::fs::write(dir.path().join("cluster.secret"), "of this test, and of nobody else").unwrap();
+    configure_as_debian(dir.path());
     // Startup reads this file before it recovers storage. Making it a pipe blocks startup for as long as the
     // test needs.
     let owner = dir.path().join("data/OWNER");

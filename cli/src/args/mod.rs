@@ -37,8 +37,8 @@ pub(crate) struct Global {
     /// invite` and `serve`, the datacenter of the new node.
     #[arg(long, value_name = "NAME", global = true)]
     pub(crate) datacenter: Option<Datacenter>,
-    /// Directory with the client certificates, or `none` for plaintext [default: those of a `merganser dev`
-    /// cluster started in this directory].
+    /// Directory with the client certificates, or `none` for plaintext [default: for a node on this
+    /// machine, those of the Debian package, or those that `merganser dev` or `serve` created in this directory].
     // An empty variable is rejected only when a command connects, so that it does not break offline commands.
     #[arg(long, value_name = "DIR", env = "MERGANSER_TLS", global = true, value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) tls: Option<PathBuf>,

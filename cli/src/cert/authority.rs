@@ -113,9 +113,9 @@ impl Authority {
     }
 
     /// Issues the first certificate of a node, valid for `address` and for the loopback addresses.
-    pub(crate) fn certify_node(&self, name: &str, address: &str) -> Result<Certificates> {
+    pub(crate) fn certify_node(&self, name: &str, address: &str, days: u32) -> Result<Certificates> {
         let hosts = [vec![address.to_owned()], local_addresses()].concat();
-        self.certify(Holder::Node(name.into()), &hosts, Certificates::DAYS_DEFAULT)
+        self.certify(Holder::Node(name.into()), &hosts, days)
     }
 
     fn identity(&self, holder: Holder) -> Identity {

@@ -19,6 +19,7 @@ use crate::output::Output;
 use crate::whole_file::{self, ReadableBy};
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use merganser_core::model::catalog::FIRST_OPERATOR;
 use merganser_server::Holder;
 use rand::RngCore as _;
 use serde_json::json;
@@ -108,13 +109,20 @@ pub(crate) fn run(args: CertArgs, output: Output) -> Result<Exit> {
 
 /// Creates a certificate authority and a cluster secret in `dir`.
 pub(crate) fn create(dir: &Path, cluster: &str, days: u32) -> Result<()> {
-    if dir.join("ca.key").exists() {
-        let what = format!("{} already holds a certificate authority", dir.display());
-        let hint = "replacing it would invalidate the certificates that it issued; choose another --dir";
+    // The key may have been moved to a safer place.
+    if let Some(file) = ["ca.key", "ca.crt", SECRET].into_iter().find(|file| dir.join(file).exists()) {
+        let what = format!("{} already holds a certificate authority's {file}", dir.display());
+        let hint = "replacing it would invalidate the certificates that it issued; use another directory, or put \
+            ca.key back to issue more";
         return Err(Failure::new("certificate", what, hint).into());
     }
     Authority::new(cluster, days)?.write(dir)?;
     whole_file::replace(&dir.join(SECRET), new_secret().as_bytes(), ReadableBy::Owner)
+}
+
+/// Returns the directory of the operator's certificate, below that of its authority.
+pub(crate) fn operator_in(dir: &Path) -> PathBuf {
+    dir.join("clients").join(FIRST_OPERATOR)
 }
 
 /// Reads the cluster secret in `dir`, exactly as a node reads it.

@@ -142,7 +142,11 @@ fn certify(args: &InviteArgs, addresses: &Addresses) -> Result<Certificates> {
             --certificate";
         return Err(Failure::new("certificate", what, hint).into());
     }
-    Authority::open(&args.authority)?.certify_node(&args.name, &addresses.client)
+    Authority::open(&args.authority)?.certify_node(
+        &args.name,
+        &addresses.client,
+        addresses.certificate_days(),
+    )
 }
 
 /// Returns an address with a port above those of all members, if they are all on this machine. It skips one

@@ -23,6 +23,8 @@ mod remote;
 mod report;
 mod supervisor;
 
+pub(crate) use remote::is_running;
+
 use crate::args::PerDatacenter;
 use crate::failure::Exit;
 use crate::output::Output;

@@ -53,6 +53,11 @@ pub(super) fn listen(dir: &Path) -> io::Result<mpsc::Receiver<(RemoteCommand, Un
     Ok(remote_commands)
 }
 
+/// Returns whether a cluster is running in `dir`.
+pub(crate) fn is_running(dir: &Path) -> bool {
+    UnixStream::connect(dir.join(SOCKET)).is_ok()
+}
+
 fn read(stream: UnixStream) -> io::Result<(RemoteCommand, UnixStream)> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;

@@ -10,14 +10,14 @@
 //! (`merganser_server::InviteToken`). Later starts use the same directory.
 
 use crate::args::PORT_DEFAULT;
-use crate::cert::{Authority, Certificates, new_secret};
+use crate::cert::{Authority, Certificates, new_secret, operator_in};
 use crate::failure::Failure;
 use crate::whole_file::{self, ReadableBy};
 use anyhow::{Context as _, Result};
 use merganser_client::proto::{Charter, InvitedTo};
 use merganser_core::base::ring::Datacenter;
 use merganser_core::model::catalog::{FIRST_OPERATOR, KeyspaceEntry};
-use merganser_server::{Holder, InviteToken, Member, NotRedeemed};
+use merganser_server::{Holder, InviteToken, Member, NotRedeemed, make_private_dir};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -52,6 +52,16 @@ impl Addresses {
         let peer_port = peer_port.or(port.checked_add(PEER_PORT_OFFSET)).ok_or_else(|| wrong(client))?;
         Ok(Addresses { client: format!("{host}:{port}"), peer: format!("{peer_host}:{peer_port}") })
     }
+
+    /// Returns how long the certificates of a node at these addresses last. A cluster on loopback shares its
+    /// machine with the authority's key, so an earlier expiry would protect nothing.
+    pub(crate) fn certificate_days(&self) -> u32 {
+        if is_loopback(&self.client) && is_loopback(&self.peer) {
+            Authority::DAYS_DEFAULT
+        } else {
+            Certificates::DAYS_DEFAULT
+        }
+    }
 }
 
 pub(super) fn split(address: &str) -> Option<(&str, Option<u16>)> {
@@ -70,6 +80,10 @@ pub(super) fn bind_address(address: &str) -> SocketAddr {
     address.parse().unwrap_or(SocketAddr::from((ip, port)))
 }
 
+fn is_loopback(address: &str) -> bool {
+    bind_address(address).ip().is_loopback()
+}
+
 /// Validates the node's name, and returns its directory: `given`, or `merganser-NAME`.
 pub(super) fn resolve_dir(name: &str, given: Option<&Path>) -> Result<PathBuf, Failure> {
     KeyspaceEntry::check_name(name)
@@ -84,28 +98,31 @@ pub(super) fn config_in(node_dir: &Path) -> PathBuf {
 
 /// Writes the files of a new single-node cluster.
 ///
-/// A node that other machines can reach uses TLS. In that case, this also creates a certificate authority if
-/// there is none, issues an operator's certificate, and returns the directory of that certificate.
+/// `authority_dir` is `None` for plaintext. Otherwise, this creates a certificate authority there if there is none,
+/// and issues the certificates of the node and of an operator.
 pub(super) fn create_cluster(
     name: &str,
     datacenter: Option<Datacenter>,
     addresses: Addresses,
     node_dir: &Path,
-) -> Result<Option<PathBuf>> {
-    let (mut cluster, mut secret, mut certificates, mut operator_dir) =
-        (CLUSTER.to_owned(), new_secret(), None, None);
-    if !bind_address(&addresses.client).ip().is_loopback() {
-        let dir = Path::new(Authority::DIR_DEFAULT);
-        if !dir.join("ca.key").exists() {
-            crate::cert::create(dir, CLUSTER, Authority::DAYS_DEFAULT)?;
+    authority_dir: Option<&Path>,
+) -> Result<()> {
+    let (cluster, secret, certificates) = match authority_dir {
+        Some(dir) => {
+            let is_new = !dir.join("ca.key").exists();
+            if is_new {
+                crate::cert::create(dir, CLUSTER, Authority::DAYS_DEFAULT)?;
+            }
+            let (authority, days) = (Authority::open(dir)?, addresses.certificate_days());
+            authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], days, &operator_in(dir))?;
+            let certificates = authority.certify_node(name, &addresses.client, days)?.0;
+            // A cluster on loopback may share an authority with others, and must never link with their nodes.
+            let is_guest = !is_new && is_loopback(&addresses.client);
+            let secret = if is_guest { new_secret() } else { crate::cert::secret_in(dir)? };
+            (authority.cluster().to_owned(), secret, Some(certificates))
         }
-        let (authority, days) = (Authority::open(dir)?, Certificates::DAYS_DEFAULT);
-        certificates = Some(authority.certify_node(name, &addresses.client)?.0);
-        let operator = dir.join("clients").join(FIRST_OPERATOR);
-        authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], days, &operator)?;
-        (cluster, secret, operator_dir) =
-            (authority.cluster().to_owned(), crate::cert::secret_in(dir)?, Some(operator));
-    }
+        None => (CLUSTER.to_owned(), new_secret(), None),
+    };
     let Addresses { client: client_address, peer: peer_address } = addresses;
     let members = vec![InvitedTo {
         name: name.into(),
@@ -116,8 +133,7 @@ pub(super) fn create_cluster(
         weight: 1.0,
     }];
     let charter = Charter { cluster, name: name.into(), invited_at: None, secret, members, certificates };
-    write(charter, json!({ "dir": "data", "cache_mb": "auto", "read_threads": "auto" }), node_dir)?;
-    Ok(operator_dir)
+    write(charter, json!({ "dir": "data", "cache_mb": "auto", "read_threads": "auto" }), node_dir)
 }
 
 /// Redeems an invitation token, and writes the files of its node. Returns false, and changes nothing, if
@@ -142,7 +158,7 @@ pub(super) fn join(token: &InviteToken, node_dir: &Path) -> Result<bool> {
         .into());
     }
     // Make sure that the directory is writable before the token is consumed.
-    std::fs::create_dir_all(node_dir).with_context(|| format!("failed to create {}", node_dir.display()))?;
+    make_private_dir(node_dir).with_context(|| format!("failed to use {}", node_dir.display()))?;
     whole_file::replace(&noted, id.as_bytes(), ReadableBy::All)?;
     // The cluster may still go back to a release that cannot read `auto`.
     write(token.redeem().map_err(refusal)?, json!({ "dir": "data" }), node_dir).map(|()| true)
@@ -185,6 +201,9 @@ fn write(join_bundle: Charter, storage: serde_json::Value, node_dir: &Path) -> R
         .find(|member| member.name == name)
         .context("the join bundle has no address for this node")?;
     let (client, peer) = (bind_address(&own.client_address), bind_address(&own.peer_address));
+    let is_on_network =
+        |member: &Member| !is_loopback(&member.client_address) || !is_loopback(&member.peer_address);
+    let follows_others = is_on_network(own) && members.iter().any(|it| it.name != name && is_on_network(it));
     let mut config = json!({
         "node": { "name": name },
         "cluster": { "name": cluster, "secret_file": "cluster.secret", "members": members },
@@ -194,14 +213,15 @@ fn write(join_bundle: Charter, storage: serde_json::Value, node_dir: &Path) -> R
     if let Some(version) = invited_at {
         config["node"]["invited_at"] = json!(version);
     }
-    std::fs::create_dir_all(node_dir).with_context(|| format!("failed to create {}", node_dir.display()))?;
+    make_private_dir(node_dir).with_context(|| format!("failed to use {}", node_dir.display()))?;
     match certificates {
         Some(certificates) => {
             Certificates(certificates).write(&node_dir.join("tls"))?;
             config["tls"] = json!({ "dir": "tls" });
         }
-        None if client.ip().is_loopback() && peer.ip().is_loopback() => {}
-        None => config["tls"] = json!({ "insecure": true }),
+        None if follows_others => config["tls"] = json!({ "insecure": true }),
+        // Only an operator decides to open a plaintext cluster to the network.
+        None => {}
     }
     whole_file::replace(&node_dir.join("cluster.secret"), secret.as_bytes(), ReadableBy::Owner)?;
     whole_file::replace(&config_in(node_dir), toml::to_string(&config)?.as_bytes(), ReadableBy::All)
@@ -214,8 +234,8 @@ mod tests {
     #[test]
     fn a_founder_has_a_configuration_that_loads_and_that_no_token_replaces() {
         let node_dir = tempfile::tempdir().unwrap();
-        create_cluster("a", "eu".parse().ok(), Addresses::new("127.0.0.1", None).unwrap(), node_dir.path())
-            .unwrap();
+        let (addresses, certs) = (Addresses::new("127.0.0.1", None).unwrap(), node_dir.path().join("certs"));
+        create_cluster("a", "eu".parse().ok(), addresses, node_dir.path(), Some(&certs)).unwrap();
         let load = || merganser_server::Config::load(Some(&config_in(node_dir.path())), &[]).unwrap();
         assert_eq!(load().cluster.members[0].datacenter, "eu");
         assert!(load().storage.read_threads >= 4, "it follows the machine");
@@ -223,6 +243,38 @@ mod tests {
         let token = format!("merganser2/a/127.0.0.1:1/{}", "0".repeat(64)).parse().unwrap();
         assert!(join(&token, node_dir.path()).unwrap_err().to_string().contains("of another node"));
         assert_eq!((load().node.invited_at, load().cluster.secret.0), (None, secret));
+    }
+
+    #[test]
+    fn an_authority_whose_key_was_moved_away_is_not_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        crate::cert::create(dir.path(), "shop", 1).unwrap();
+        std::fs::remove_file(dir.path().join("ca.key")).unwrap();
+        let secret = crate::cert::secret_in(dir.path()).unwrap();
+        let addresses = Addresses::new("127.0.0.1", None).unwrap();
+        let error =
+            create_cluster("a", None, addresses, &dir.path().join("a"), Some(dir.path())).unwrap_err();
+        assert!(error.to_string().contains("already holds"), "{error}");
+        assert_eq!(crate::cert::secret_in(dir.path()).unwrap(), secret);
+    }
+
+    #[test]
+    fn an_invitation_does_not_open_a_plaintext_cluster_on_loopback_to_the_network() {
+        for (founder, is_valid) in [("127.0.0.1", false), ("10.0.0.1", true)] {
+            let members = [("a", founder), ("b", "10.0.0.2")].map(|(name, host)| InvitedTo {
+                name: name.into(),
+                client_address: format!("{host}:7401"),
+                peer_address: format!("{host}:7501"),
+                weight: 1.0,
+                ..InvitedTo::default()
+            });
+            let (cluster, name, secret) = (CLUSTER.into(), "b".into(), new_secret());
+            let charter = Charter { cluster, name, secret, members: members.into(), ..Charter::default() };
+            let dir = tempfile::tempdir().unwrap();
+            write(charter, json!({ "dir": "data" }), dir.path()).unwrap();
+            let loaded = merganser_server::Config::load(Some(&config_in(dir.path())), &[]);
+            assert_eq!(loaded.is_ok(), is_valid, "{founder}");
+        }
     }
 
     #[test]

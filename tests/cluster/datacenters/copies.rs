@@ -138,7 +138,7 @@ async fn exhaustive_a_datacenter_comes_and_goes_and_n_changes_under_load_with_a_
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let mut nodes = BTreeMap::from([("a", operator.serve(&format!("--address {}", operator.node)))]);
-    let connect = async || Ok(Client::builder().attempts_max(u32::MAX).connect([&operator.node]).await?);
+    let connect = async || Ok(operator.client()?.attempts_max(u32::MAX).connect([&operator.node]).await?);
     let client = &eventually("the founder serves", connect).await;
     for name in ["b", "c", "d", "e"] {
         nodes.insert(name, operator.join(name).await);
@@ -150,9 +150,9 @@ async fn exhaustive_a_datacenter_comes_and_goes_and_n_changes_under_load_with_a_
     }
     let members = client.admin().status().await.unwrap().nodes;
     let in_us = members.into_iter().filter(|node| node.datacenter == "us").map(|node| node.client_address);
-    let us = Client::builder().follow_topology(false).connect(in_us).await.unwrap();
+    let us = operator.client().unwrap().follow_topology(false).connect(in_us).await.unwrap();
     // The readers' node differs from the writers', which is a replica of the key.
-    let founder = Client::builder().follow_topology(false).attempts_max(u32::MAX);
+    let founder = operator.client().unwrap().follow_topology(false).attempts_max(u32::MAX);
     let founder = founder.connect([&operator.node]).await.unwrap();
 
     let at = |client: &Client, level, seconds| {

@@ -4,7 +4,7 @@ use crate::eventually;
 use crate::members::{Operator, free_address};
 use anyhow::ensure;
 use futures::future::try_join_all;
-use merganser_client::{Client, Keyspace, Level, Strictness, proto::KeyspaceSettings};
+use merganser_client::{Keyspace, Level, Strictness, proto::KeyspaceSettings};
 use std::process::Stdio;
 
 const KEYS: usize = 20;
@@ -40,7 +40,7 @@ async fn losing_the_destination_keeps_the_keys() {
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {}", operator.node));
-    let connect = async || Ok(Client::builder().follow_topology(false).connect([&operator.node]).await?);
+    let connect = async || Ok(operator.client()?.follow_topology(false).connect([&operator.node]).await?);
     let client = eventually("the founder serves", connect).await;
     let _second = operator.join("b").await;
     let mut us = operator.join_with("us1", "--datacenter us").await;
@@ -93,7 +93,7 @@ async fn a_loss_between_two_steps_is_explained() {
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {}", operator.node));
-    let connect = async || Ok(Client::builder().follow_topology(false).connect([&operator.node]).await?);
+    let connect = async || Ok(operator.client()?.follow_topology(false).connect([&operator.node]).await?);
     let client = eventually("the founder serves", connect).await;
     let _others = [operator.join("b").await, operator.join("c").await];
     let mut us = Vec::new();
@@ -135,7 +135,7 @@ async fn many_keyspaces_leave_in_several_changes() {
     let dir = tempfile::tempdir().unwrap();
     let operator = &Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {}", operator.node));
-    let connect = async || Ok(Client::builder().follow_topology(false).connect([&operator.node]).await?);
+    let connect = async || Ok(operator.client()?.follow_topology(false).connect([&operator.node]).await?);
     let client = eventually("the founder serves", connect).await;
     let mut us = operator.join_with("us1", "--datacenter us").await;
     operator.run(&format!("{} --wait", operator.preview("").await)).await;
