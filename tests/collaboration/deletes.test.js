@@ -9,16 +9,18 @@ import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websoc
 import * as Automerge from "@automerge/automerge";
 import { HocuspocusProvider } from "@hocuspocus/provider";
 import { Server } from "@hocuspocus/server";
-import { Keyspace } from "merganser";
+import { Keyspace, NotFound } from "merganser";
+import { AutomergeRemote } from "merganser/automerge";
 import { AutomergeRepoAdapter } from "merganser/automerge-repo";
 import { MerganserExtension } from "merganser/hocuspocus";
 import { YWebsocketAdapter } from "merganser/y-websocket";
+import { YjsRemote } from "merganser/yjs";
 import { WebSocket, WebSocketServer } from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 import { startCluster } from "./cluster.js";
 import { LIBRARIES } from "./libraries.js";
-import { eventually } from "./wait.js";
+import { eventually, PATIENCE_MS } from "./wait.js";
 
 async function listen(onConnection) {
   const server = new WebSocketServer({ host: "127.0.0.1", port: 0 }).on("connection", onConnection);
@@ -61,7 +63,7 @@ const OPEN = {
     const { server, url } = await listen((socket, request) => rooms.connect(socket, request));
     const tab = yjsTab();
     const provider = new WebsocketProvider(url, tab.name, tab.doc, { WebSocketPolyfill: WebSocket, disableBc: true });
-    provider.on("connection-close", (event) => (tab.isRemoved ||= event?.reason === "removed"));
+    provider.on("closed", ({ reason }) => (tab.isRemoved ||= reason === "removed"));
     t.after(async () => {
       // The provider says goodbye under the document's client id, which `set` has changed.
       tab.doc.clientID = provider.awareness.clientID;
@@ -133,6 +135,48 @@ let cluster;
 before(async () => (cluster = await startCluster()));
 after(() => cluster?.stop());
 
+describe("remotes", () => {
+  const patience = { timeoutMs: PATIENCE_MS };
+  const isNotFound = (error) => error instanceof NotFound;
+
+  test("a deleted Yjs document stays deleted", async () => {
+    await cluster.createKeyspaces("yjs");
+    const [keyspace, doc, errors] = [cluster.db.keyspace("yjs"), new Y.Doc(), []];
+    const open = (options) => new YjsRemote(keyspace, doc.guid, doc, { onError: (e) => errors.push(e), ...options });
+    doc.getText().insert(0, "old");
+    await open().flush(patience);
+    await deleteDocument(keyspace, doc.guid);
+    await eventually(async () => assert.ok(isNotFound(errors[0])));
+    await assert.rejects(open().close(patience), isNotFound);
+    assert.ok(!(await keyspace.get(doc.guid)).exists);
+    await open({ create: true }).close(patience);
+    assert.ok((await keyspace.get(doc.guid)).exists);
+  });
+
+  test("a keyspace that keeps deleted content gets it from any document", async () => {
+    await cluster.db.createKeyspace("drafts", { policy: "yjs", pluginConfig: '{"keep_deleted": true}' }, patience);
+    const [keyspace, doc] = [cluster.db.keyspace("drafts"), new Y.Doc()];
+    const remote = new YjsRemote(keyspace, "note", doc, { onError: assert.ifError });
+    doc.getText().insert(0, "first draft");
+    doc.getText().delete(0, 5);
+    await remote.close(patience);
+    assert.ok((await keyspace.get("note")).value.includes("first"));
+  });
+
+  test("a deleted Automerge document stays deleted", { skip: !isLong }, async () => {
+    await cluster.createKeyspaces("automerge");
+    const keyspace = cluster.db.keyspace("automerge");
+    const remote = new AutomergeRemote(keyspace, "note");
+    const doc = await remote.sync(await remote.sync(Automerge.from({ old: 1 }), patience), patience);
+    await deleteDocument(keyspace, "note");
+    for (const copy of [doc, Automerge.clone(doc)]) await assert.rejects(remote.sync(copy, patience), isNotFound);
+    assert.ok(!(await keyspace.get("note")).exists);
+    await remote.sync(Automerge.from({ new: 1 }), patience);
+    await assert.rejects(remote.sync(doc, patience), isNotFound);
+    assert.deepEqual(Automerge.load((await keyspace.get("note")).value), { new: 1 });
+  });
+});
+
 for (const { name, policy } of libraries) {
   describe(name, () => {
     before(() => cluster.createKeyspaces(policy));
@@ -146,7 +190,12 @@ for (const { name, policy } of libraries) {
     };
     const connect = (t, options) => {
       const keyspaces = { documents: cluster.db.keyspace(policy), relay: cluster.db.keyspace("relay") };
-      return OPEN[name](t, { ...keyspaces, ...options, onError: (error) => t.diagnostic(error.message) });
+      return OPEN[name](t, {
+        ...keyspaces,
+        templates: [],
+        ...options,
+        onError: (error) => t.diagnostic(error.message),
+      });
     };
     const open = async (t, options) => {
       const tab = await connect(t, options);

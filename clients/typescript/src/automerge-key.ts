@@ -2,7 +2,6 @@
 
 import * as Automerge from "@automerge/automerge";
 import { wait } from "./abort.js";
-import { amend } from "./amend.js";
 import { type Change, groups, OPERATION_BYTES_MAX, pack } from "./automerge-chunks.js";
 import {
   AbortError,
@@ -27,6 +26,8 @@ export type Options = QueryOptions & WriteOptions;
 /** The default time for a request for which the node loads a large document. */
 const SLOW_TIMEOUT_MS = 60_000;
 const PAUSE_MS = 250;
+/** A saved document without changes. Automerge before 3.2.1 saves one that later releases cannot load. */
+const EMPTY_DOCUMENT = Buffer.from("856f4a83b81a9544000400000000", "hex");
 
 /** The state of the cluster's copy when a sync begins. */
 export interface Status extends Pick<QueryResult, "context" | "unresolved" | "isPending"> {
@@ -38,15 +39,13 @@ export interface Status extends Pick<QueryResult, "context" | "unresolved" | "is
   isFoldDue: boolean;
 }
 
+/** Writes are based on their `Status`, and do not bring back a document that it has found. */
 export class AutomergeKey {
   readonly #keyspace: Keyspace;
   readonly #key: Key;
-  readonly #respectsDeletes: boolean;
   #isOldModule = false;
 
-  /** With `respectsDeletes`, writes are based on their `Status`, and do not bring back a document that it has found. */
-  constructor(keyspace: Keyspace, key: Key, { respectsDeletes = false } = {}) {
-    this.#respectsDeletes = respectsDeletes;
+  constructor(keyspace: Keyspace, key: Key) {
     this.#keyspace = keyspace;
     this.#key = key;
   }
@@ -104,9 +103,8 @@ export class AutomergeKey {
 
   /** Stores a document without changes, unless the keyspace was truncated after that read. Returns the new context. */
   async create({ context }: Status): Promise<Buffer> {
-    const empty = Automerge.save(Automerge.init());
-    return (await patiently(undefined, (options) => this.#keyspace.apply(this.#key, empty, { ...options, context })))
-      .context;
+    const apply = (options?: Options) => this.#keyspace.apply(this.#key, EMPTY_DOCUMENT, { ...options, context });
+    return (await patiently(undefined, apply)).context;
   }
 
   /** Sends chunks as an operation if they fit in one, and else as a put. Returns once they are merged. */
@@ -161,8 +159,7 @@ export class AutomergeKey {
 
   /**
    * Returns once a write quorum has both `changes` and the state that `remote` describes. Having read that state
-   * proves only that one replica has it. An operation with its context replicates all of it, so this needs
-   * `respectsDeletes`.
+   * proves only that one replica has it. An operation with its context replicates all of it.
    */
   async replicate(changes: Change[], remote: Status): Promise<void> {
     const writes = [...groups(changes)].map(pack);
@@ -180,22 +177,13 @@ export class AutomergeKey {
     }
   }
 
-  #apply(operation: Uint8Array, remote: Status, options: Options | undefined): Promise<Written> {
-    if (!this.#mustExist(remote)) return this.#keyspace.apply(this.#key, operation, options);
-    return amend((unlessRemoved) =>
-      this.#keyspace.apply(this.#key, operation, { ...options, context: remote.context, unlessRemoved }),
-    );
+  #apply(operation: Uint8Array, { exists, context }: Status, options: Options | undefined): Promise<Written> {
+    return this.#keyspace.apply(this.#key, operation, exists ? { ...options, context, unlessRemoved: true } : options);
   }
 
-  #put(chunks: Uint8Array, remote: Status, options: Options | undefined): Promise<Written> {
-    if (!this.#mustExist(remote)) return this.#keyspace.join(this.#key, chunks, options);
-    return amend((unlessRemoved) =>
-      this.#keyspace.put(this.#key, chunks, { ...options, context: remote.context, unlessRemoved }),
-    );
-  }
-
-  #mustExist({ exists }: Status): boolean {
-    return this.#respectsDeletes && exists;
+  #put(chunks: Uint8Array, { exists, context }: Status, options: Options | undefined): Promise<Written> {
+    if (!exists) return this.#keyspace.join(this.#key, chunks, options);
+    return this.#keyspace.put(this.#key, chunks, { ...options, context, unlessRemoved: true });
   }
 
   #query(path: string, options: Options | undefined): Promise<QueryResult> {

@@ -3,11 +3,12 @@
 import * as Automerge from "@automerge/automerge";
 import { byteLength, type Change, OPERATION_BYTES_MAX, readChanges } from "./automerge-chunks.js";
 import { AutomergeKey, type Status } from "./automerge-key.js";
-import { InvalidArgument, InvalidValue, NotFound, Unresolved } from "./errors.js";
+import { InvalidArgument, InvalidValue, Unresolved } from "./errors.js";
 import type { Gateway } from "./gateway.js";
-import { Identity, type Seen } from "./identity.js";
+import { Identity } from "./identity.js";
 import { EMPTY } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
+import { Removed, type Seen } from "./removal.js";
 
 // Changes within these limits are shared before they are saved. Only a document that is about full refuses so little.
 const UNSAVED_BYTES_MAX = 32 << 10;
@@ -25,7 +26,7 @@ export interface ReplicaHandlers {
   onAcknowledged(): void;
 }
 
-/** The asynchronous methods must not overlap. They fail with `NotFound` once the key is deleted. */
+/** The asynchronous methods must not overlap. They fail with `Removed` once the key is deleted. */
 export class Replica {
   readonly #keyspace: Keyspace;
   readonly #key: AutomergeKey;
@@ -44,7 +45,7 @@ export class Replica {
 
   constructor(gateway: Gateway, keyspace: Keyspace, name: string, handlers: ReplicaHandlers) {
     this.#keyspace = keyspace;
-    this.#key = new AutomergeKey(keyspace, name, { respectsDeletes: true });
+    this.#key = new AutomergeKey(keyspace, name);
     this.#identity = new Identity(gateway, name, {
       read: async (options) => {
         const status = await this.#key.status(options);
@@ -203,7 +204,7 @@ export class Replica {
   }
 
   #failIfDeleted(isDeleted: boolean): void {
-    if (isDeleted || this.#identity.isDeletedCopy([HISTORY, EXISTS])) throw new NotFound("the document was deleted");
+    if (isDeleted || this.#identity.isDeletedCopy([HISTORY, EXISTS])) throw new Removed();
   }
 
   #hashesSince(heads: Automerge.Heads): Set<string> {

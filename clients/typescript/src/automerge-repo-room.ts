@@ -6,17 +6,17 @@
 import type * as Automerge from "@automerge/automerge";
 import { cbor } from "@automerge/automerge-repo/slim";
 import { wait } from "./abort.js";
-import { isReadLost } from "./amend.js";
 import { type Change, pack } from "./automerge-chunks.js";
 import { isRefusal, type Status } from "./automerge-key.js";
 import { type Member, syncMessage } from "./automerge-repo-member.js";
 import { type Ephemeral, ReplicaRelay } from "./automerge-repo-relay.js";
 import { Replica, whyAbsent } from "./automerge-repo-replica.js";
 import { UNAVAILABLE } from "./disconnects.js";
-import { Closed, MerganserError, NotFound, Uncertain, Unresolved } from "./errors.js";
+import { Closed, MerganserError, Uncertain, Unresolved } from "./errors.js";
 import { ADOPT_MS, type Gateway, SAVE_MS } from "./gateway.js";
 import { EMPTY } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
+import { isReadLost, Removed } from "./removal.js";
 import { isTemporary } from "./retry.js";
 
 const RETRY_MS = 500;
@@ -228,7 +228,7 @@ export class Room {
   }
 
   #recover(error: unknown): void {
-    if (error instanceof NotFound) {
+    if (error instanceof Removed) {
       for (const member of this.#members) member.tellDeleted();
       this.#end();
     } else if (!(error instanceof MerganserError) || error instanceof Closed || isRefusal(error)) {

@@ -12,14 +12,31 @@ import {
   withoutDocument,
 } from "./automerge-chunks.js";
 import { among, AutomergeKey, isRefusal, isTooLarge, type Options, slowly, type Status } from "./automerge-key.js";
+import { Unresolved } from "./errors.js";
 import { type Key, refuseRequestId, VALUE_BYTES_MAX } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
-import type { ReadOptions, WriteOptions } from "./options.js";
+import type { QueryOptions, ReadOptions, WriteOptions } from "./options.js";
+import { isReadLost, type KeyState, readSince, Removed } from "./removal.js";
 
 type Sent = "document" | "changes" | "nothing";
 
 /** Beyond this many bytes of changes, the whole document is sent, which is compressed and so usually smaller. */
 const CHANGES_BYTES_MAX = 512 << 10;
+/** How often a sync starts again because the replicas that got a write lacked what it had read. */
+const RESTARTS_MAX = 3;
+/** The one id by which `readSince` follows a document: the key has some of its changes. */
+const OVERLAP = 0;
+
+/** The histories that a key is known to have had, each with the context of the latest read that showed it. */
+const stored = new WeakMap<object, Uint8Array | undefined>();
+
+export interface AutomergeRemoteOptions {
+  /**
+   * Stores a loaded, cloned or merged document although the key has none of its changes. Without this option, it counts
+   * as a copy of a deleted document. A delete after the first sync holds either way.
+   */
+  create?: boolean;
+}
 
 /** The cluster's copy of one Automerge document. */
 export class AutomergeRemote {
@@ -29,8 +46,10 @@ export class AutomergeRemote {
   /** Stored changes that wait for a dependency. No heads show them, and each write of them would wake watches again. */
   #storedWaiting = new Set<string>();
   #unresolved: string | undefined;
+  #mayCreate: boolean;
 
-  constructor(keyspace: Keyspace, key: Key) {
+  constructor(keyspace: Keyspace, key: Key, options: AutomergeRemoteOptions = {}) {
+    this.#mayCreate = options.create ?? false;
     this.#key = new AutomergeKey(keyspace, key);
   }
 
@@ -43,7 +62,7 @@ export class AutomergeRemote {
    * Sends the changes that the cluster lacks, and returns `doc` with those that it lacked. Pass `Automerge.init()` to
    * load a document. Syncs may overlap, and the result includes the edits that were made in the meantime. After any
    * failure, `doc` is untouched and the sync can be repeated. If the cluster refuses a change, the sync stores those
-   * that do not depend on it, and then fails.
+   * that do not depend on it, and then fails. It fails with `NotFound` if the document was deleted.
    */
   async sync<T>(doc: Automerge.Doc<T>, options?: ReadOptions & WriteOptions): Promise<Automerge.Doc<T>> {
     const heads = Automerge.getHeads(doc);
@@ -55,6 +74,8 @@ export class AutomergeRemote {
     const heads = Automerge.getHeads(doc);
     const remote = await this.#status(options);
     const incoming = await this.#key.fetch(doc, this.#shared, remote, options);
+    // Once it has the changes of a new document under this key, a copy of the old one would pass for that.
+    await withChanges(doc, incoming, (both) => this.#failIfRemoved(doc, both, remote, options));
     this.#shared = remote.heads;
     return advance(doc, heads, incoming);
   }
@@ -62,7 +83,13 @@ export class AutomergeRemote {
   /** Like `sync`, but returns the cluster's changes, for `Automerge.loadIncremental` on the newest document. */
   async exchange<T>(doc: Automerge.Doc<T>, options?: ReadOptions & WriteOptions): Promise<Uint8Array> {
     refuseRequestId("a sync", options);
-    return this.#exchangeWith(doc, await this.#status(options), options);
+    for (let restarts = 0; ; restarts++) {
+      try {
+        return await this.#exchangeWith(doc, await this.#status(options), options);
+      } catch (error) {
+        if (!isReadLost(error) || restarts === RESTARTS_MAX) throw error;
+      }
+    }
   }
 
   async #exchangeWith<T>(
@@ -80,9 +107,9 @@ export class AutomergeRemote {
     const waiting = waitingChanges(doc);
     const unsent = waiting.filter(({ hash }) => !remote.exists || !this.#storedWaiting.has(hash));
     if (own.length > 0 || unsent.length > 0) {
-      // Only a document with the cluster's heads can tell what the cluster lacks. Loading would invalidate `doc`.
-      const both = incoming.length > 0 ? Automerge.loadIncremental(Automerge.clone(newest(doc)), incoming) : doc;
+      const both = joined(doc, incoming);
       try {
+        remote = await this.#failIfRemoved(doc, both, remote, options);
         shared = Automerge.getHeads(both);
         sent = await this.#send(both, unsent, remote, options);
       } catch (error) {
@@ -99,13 +126,46 @@ export class AutomergeRemote {
       } finally {
         if (both !== doc) Automerge.free(both);
       }
+      if (own.length > 0) this.#noteStored(doc);
     }
     // A second document, or changes on top of an old version, make the node load its copy until it is folded.
     const isDistant = sent === "changes" && beginsWithDocument(incoming);
-    if ((sent === "document" || isDistant) && !this.#key.isOldModule) await this.#key.fold(remote, options);
+    const isFoldDue = remote.exists && (sent === "document" || isDistant);
+    if (isFoldDue && !this.#key.isOldModule) await this.#key.fold(remote, options);
     this.#shared = shared;
     this.#storedWaiting = new Set(waiting.map(({ hash }) => hash));
     return incoming;
+  }
+
+  /** Fails if `doc` is a copy of a document that the key has lost. Returns the status on which to base writes. */
+  async #failIfRemoved<T>(
+    doc: Automerge.Doc<T>,
+    both: Automerge.Doc<T>,
+    remote: Status,
+    options: Options | undefined,
+  ): Promise<Status> {
+    if (overlaps(doc, both, remote)) {
+      this.#noteStored(doc, remote.context);
+      return remote;
+    }
+    if (this.#mayCreate || isNew(doc)) return remote;
+    const read = async (quorum?: QueryOptions): Promise<KeyState> => {
+      const status = await this.#key.status({ ...options, ...quorum });
+      const incoming = await this.#key.fetch(doc, this.#shared, status, options);
+      const hasOverlap = await withChanges(doc, incoming, (both) => overlaps(doc, both, status));
+      return { ...status, ids: hasOverlap ? [OVERLAP] : [] };
+    };
+    const later = await readSince(read, { ids: [OVERLAP], context: stored.get(Automerge.getBackend(doc)) });
+    if (later.isGone) throw new Removed();
+    // Only a quarantined or pending put leaves this open.
+    if (later.ids.length === 0) throw new Unresolved(`the key may have lost the document: ${later.unresolved}`);
+    return { ...remote, exists: true, context: Buffer.from(later.context) };
+  }
+
+  #noteStored<T>(doc: Automerge.Doc<T>, context?: Uint8Array): void {
+    const history = Automerge.getBackend(doc);
+    stored.set(history, context ?? stored.get(history));
+    this.#mayCreate = false;
   }
 
   async #status(options: Options | undefined): Promise<Status> {
@@ -137,6 +197,44 @@ export class AutomergeRemote {
       throw error;
     }
   }
+}
+
+/** Only a document with the key's heads can tell what the key lacks. Loading them would invalidate `doc`. */
+function joined<T>(doc: Automerge.Doc<T>, incoming: Uint8Array): Automerge.Doc<T> {
+  return incoming.length > 0 ? Automerge.loadIncremental(Automerge.clone(newest(doc)), incoming) : doc;
+}
+
+async function withChanges<T, Result>(
+  doc: Automerge.Doc<T>,
+  incoming: Uint8Array,
+  use: (both: Automerge.Doc<T>) => Result | Promise<Result>,
+): Promise<Result> {
+  // A document without changes overlaps nothing, so it needs no copy of the key's.
+  const both = Automerge.getBackend(doc).getHeads().length > 0 ? joined(doc, incoming) : doc;
+  try {
+    return await use(both);
+  } finally {
+    if (both !== doc) Automerge.free(both);
+  }
+}
+
+/** Returns whether the key has any change of `doc`. `both` has the changes of the two. */
+function overlaps<T>(doc: Automerge.Doc<T>, both: Automerge.Doc<T>, { heads }: Status): boolean {
+  if (heads.length === 0) return false;
+  const lacking = Automerge.getBackend(both).getChangesMeta(among(both, heads));
+  const dependencies = new Map(lacking.map(({ hash, deps }) => [hash, deps]));
+  const own = new Set(Automerge.getBackend(doc).getHeads());
+  for (const hash of own) {
+    if (!dependencies.has(hash)) return true;
+    for (const earlier of dependencies.get(hash) ?? []) own.add(earlier);
+  }
+  return false;
+}
+
+/** Returns whether no key can have had the document, because all its changes were made in it, and never synced. */
+function isNew<T>(doc: Automerge.Doc<T>): boolean {
+  const [history, own] = [Automerge.getBackend(doc), Automerge.getActorId(doc)];
+  return !stored.has(history) && history.getChangesMeta([]).every(({ actor }) => actor === own);
 }
 
 /** Only `save` gives the changes that wait for a dependency, which it appends to the document. */

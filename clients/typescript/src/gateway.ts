@@ -1,6 +1,7 @@
 // What the adapters for all collaboration libraries share: their limits, their options, and the checks of them.
 
 import { InvalidArgument } from "./errors.js";
+import { Durability } from "./generated/merganser/v1/keyspaces.js";
 import { Keyspace } from "./keyspace.js";
 
 /** A save costs the nodes as much as the document is large, however small the edit. */
@@ -12,7 +13,7 @@ export const ROOMS_MAX = 10_000;
 export interface GatewayOptions {
   /** The keyspace that stores each document under its name. */
   documents: Keyspace;
-  /** An `lww` keyspace, through which gateways exchange presence and unsaved edits. */
+  /** An `lww` keyspace with the durability `sync`, for presence, unsaved edits and the records that prove deletes. */
   relay: Keyspace;
   /** Gets each error that retrying will not cure, with the name of its document. Default: `console.error`. */
   onError?: (error: Error, document: string) => void;
@@ -21,10 +22,9 @@ export interface GatewayOptions {
 export interface YjsGatewayOptions extends GatewayOptions {
   /**
    * All the updates from which new documents may start, or `[]` if there are none. Any other content then identifies
-   * the copies of a deleted document. Omitting it causes a warning: content without a known author may then be a
-   * template, so a copy that has only such content is stored again.
+   * the copies of a deleted document.
    */
-  templates?: readonly Uint8Array[];
+  templates: readonly Uint8Array[];
 }
 
 export class Gateway {
@@ -45,10 +45,10 @@ export class Gateway {
     this.#onError = options.onError ?? log;
   }
 
-  /** Fails unless `relay` is an `lww` keyspace. Only a success is remembered. */
+  /** Fails unless `relay` has the settings that it needs. Only a success is remembered. */
   async checkRelay(): Promise<void> {
     try {
-      await (this.#relayCheck ??= requireLww(this.relay));
+      await (this.#relayCheck ??= checkSettings(this.relay));
     } catch (error) {
       this.#relayCheck = undefined;
       throw error;
@@ -63,10 +63,17 @@ export class Gateway {
   }
 }
 
-async function requireLww(relay: Keyspace): Promise<void> {
-  const policy = (await relay.settings())?.policy;
-  if (policy === "lww") return;
-  throw new InvalidArgument(`the relay keyspace ${relay.name} has the policy ${policy}, but needs lww`);
+async function checkSettings(relay: Keyspace): Promise<void> {
+  const { policy, durability } = (await relay.settings()) ?? {};
+  if (policy !== "lww") {
+    throw new InvalidArgument(`the relay keyspace ${relay.name} has the policy ${policy}, but needs lww`);
+  }
+  if (durability !== Durability.DURABILITY_SYNC) {
+    throw new InvalidArgument(
+      `the relay keyspace ${relay.name} could lose the records that keep deleted documents from returning; ` +
+        `run \`merganser keyspace set ${relay.name} --durability sync\``,
+    );
+  }
 }
 
 function log(error: unknown, document: string): void {

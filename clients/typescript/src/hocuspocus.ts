@@ -1,7 +1,7 @@
 // An extension that stores the documents of a Hocuspocus server, and connects it to other servers.
 
 import type * as hocuspocus from "@hocuspocus/server";
-import { IncomingMessage, isTransactionOrigin, MessageType } from "@hocuspocus/server";
+import { isTransactionOrigin } from "@hocuspocus/server";
 import { messageYjsSyncStep1 } from "y-protocols/sync";
 import * as Y from "yjs";
 import { wait } from "./abort.js";
@@ -115,13 +115,9 @@ export class MerganserExtension implements hocuspocus.Extension {
     this.#admit(connection, context as MerganserContext);
   }
 
-  async beforeHandleMessage({ connection, context, update }: hocuspocus.beforeHandleMessagePayload): Promise<void> {
+  async beforeHandleMessage({ connection, context }: hocuspocus.beforeHandleMessagePayload): Promise<void> {
     const why = this.#admit(connection, context as MerganserContext);
     if (why) throw rejection(why);
-    const message = new IncomingMessage(update);
-    message.readVarString(); // the document's name
-    const type: MessageType = message.readVarUint();
-    if (type === MessageType.Awareness) this.#room(connection.document).notePresence(message.readVarUint8Array());
   }
 
   async beforeSync({ connection, document, type, payload }: hocuspocus.beforeSyncPayload): Promise<void> {

@@ -9,7 +9,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { wait } from "./abort.js";
-import { Closed, InvalidContext, Stale, Unavailable, Unresolved } from "./errors.js";
+import { Closed, Unavailable, Unresolved } from "./errors.js";
 import type { Gateway } from "./gateway.js";
 import {
   addAnchor,
@@ -26,34 +26,12 @@ import {
 } from "./identity-record.js";
 import { IdentityStore, type StoredRecord } from "./identity-store.js";
 import type { QueryOptions } from "./options.js";
+import { type KeyState, type LaterState, readSince, type Seen } from "./removal.js";
 import { isTemporary } from "./retry.js";
 
 const MARK_IDS_MAX = 16;
 const CLOSE_MS = 10_000;
-/** How long a room with sloppy quorums waits for primaries before it saves without them. */
-const OPTIONAL_READ_MS = 2000;
 const RETRY_MS = 5000;
-
-/** The ids that a read found in the key. */
-export interface Seen {
-  ids: number[];
-  context: Uint8Array | undefined;
-}
-
-export interface KeyState extends Seen {
-  context: Uint8Array;
-  unresolved: string | undefined;
-  /** Whether the read counted a fallback replica, so that no primary may have these ids. */
-  isSloppy?: boolean | undefined;
-}
-
-/** A state that follows an earlier read. */
-interface LaterState extends KeyState {
-  /** Those of its ids that a restore in between may have brought back. */
-  restored: number[];
-  /** Whether the document of the earlier read was provably deleted. */
-  isGone: boolean;
-}
 
 /** A room's first save, before it is made. */
 interface FirstSave {
@@ -337,39 +315,10 @@ export class Identity {
     return this.#readSince(seen, this.#marksOf(ids, []), isStrict);
   }
 
-  /**
-   * Reads the key, and decides whether it has lost the document of an earlier read, of which a primary had these marks.
-   * Unless it `needsAll` primaries, the document counts as live while one is unreachable.
-   */
-  async #readSince({ ids, context }: Seen, marks: Mark[], needsAll: boolean): Promise<LaterState> {
-    try {
-      // A lagging replica cannot supply this state.
-      const state = context?.length ? await this.#read({ atLeast: context }) : undefined;
-      if (state) return later(state, !holds(state.ids, ids));
-    } catch (error) {
-      if (error instanceof InvalidContext) return this.#readReplaced(ids);
-      if (!(error instanceof Stale)) throw error;
-    }
-    const state = await this.#read();
-    if (!this.#lacksMarks(state, marks)) return later(state, false);
-    try {
-      // Unreachable replicas look like a collected tombstone.
-      const all = await this.#read({ read: "all", strict: true, ...(!needsAll && { timeoutMs: OPTIONAL_READ_MS }) });
-      return later(all, this.#lacksMarks(all, marks));
-    } catch (error) {
-      if (needsAll || !isTemporary(error)) throw error;
-      return later(state, false);
-    }
-  }
-
-  /** Decides for a keyspace that may have been truncated, created again or restored since it had these ids. */
-  async #readReplaced(ids: number[]): Promise<LaterState> {
-    // A backup may hold an older version, with only some of the ids.
-    const isGone = (state: KeyState): boolean => ids.length > 0 && !holdsAny(state.ids, ids);
-    let state = await this.#read();
-    // The gateway's own quorum may miss a live document, and rotating the signing key also invalidates contexts.
-    if (isGone(state)) state = await this.#read({ read: "quorum", strict: true });
-    return later(state, isGone(state), state.ids);
+  /** Decides whether the key has lost the document of an earlier read, of which a primary had these marks. */
+  #readSince(seen: Seen, marks: Mark[], needsAll: boolean): Promise<LaterState> {
+    const lacksDocument = (state: KeyState): boolean => this.#lacksMarks(state, marks);
+    return readSince((options) => this.#read(options), seen, { lacksDocument, needsAll });
   }
 
   /** Ignores the marks that a key can get again after a delete, unless there are no others. */
@@ -398,8 +347,4 @@ export class Identity {
     };
     this.#retry ??= setTimeout(retry, RETRY_MS * (0.5 + Math.random())).unref();
   }
-}
-
-function later(state: KeyState, isGone: boolean, restored: number[] = []): LaterState {
-  return { ...state, isGone: isGone && state.unresolved === undefined, restored };
 }

@@ -1,7 +1,6 @@
 // A Yjs document that a gateway has open. The room loads it, paces its saves, and connects it to the relay.
 
 import { randomInt } from "node:crypto";
-import { BinaryReader } from "@bufbuild/protobuf/wire";
 import type { Awareness } from "y-protocols/awareness";
 import * as Y from "yjs";
 import { wait } from "./abort.js";
@@ -9,7 +8,8 @@ import { type Disconnect, REFUSED, REMOVED, SHUTDOWN, UNAVAILABLE } from "./disc
 import { Closed, Overloaded, Uncertain } from "./errors.js";
 import { ADOPT_MS, Gateway, ROOMS_MAX, SAVE_MS, type YjsGatewayOptions } from "./gateway.js";
 import { holds } from "./identity-record.js";
-import { Identity, type Seen } from "./identity.js";
+import { Identity } from "./identity.js";
+import { Removed, type Seen } from "./removal.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
 import { anchorUpdate, clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
 import { isRefusal } from "./yjs-validate.js";
@@ -20,23 +20,17 @@ const LOAD_MS = 20_000;
 const FLUSH_MS = 10_000;
 /** How long a client that joins an open room waits for the cluster. */
 const JOIN_MS = 2000;
-/** A forgotten client becomes known again when it changes or renews its presence. */
-const ANNOUNCED_MAX = 256;
-const UNDECLARED_TEMPLATES =
-  "the option `templates` is missing, so a browser's offline copy can pass for a template and bring a deleted " +
-  "document back; pass `templates: []` if new documents start empty";
 
 /** A gateway with its rooms. */
 export class Rooms extends Gateway {
-  /** The client ids in the templates, if the application has declared those. */
-  readonly templateIds: ReadonlySet<number> | undefined;
+  /** The client ids in the templates. */
+  readonly templateIds: ReadonlySet<number>;
   readonly #open = new Set<Room>();
   #isClosed = false;
 
   constructor(options: YjsGatewayOptions) {
     super(options);
-    if (options.templates === undefined) process.emitWarning(UNDECLARED_TEMPLATES, "MerganserWarning");
-    else this.templateIds = clientsOfTemplates(options.templates);
+    this.templateIds = clientsOfTemplates(options.templates);
   }
 
   /** Returns a room for the document of `awareness`. It lasts until the document is destroyed, or `onEnd` is called. */
@@ -62,7 +56,6 @@ export class Room {
   readonly #onEnd: (why: Disconnect) => void;
   readonly #remote: YjsRemote;
   readonly #identity: Identity;
-  readonly #announced = new Set<number>();
   readonly #anchor = randomInt(2 ** 32);
   /** Whether the document had a recorded anchor when it was loaded, which all of the room's clients then receive. */
   #wasAnchored = false;
@@ -93,21 +86,19 @@ export class Room {
     this.#identity = new Identity(gateway, name, {
       read: (options) => readClients(gateway.documents, name, options),
       templateIds,
-      isAuthor: (client) => {
-        if (templateIds) return !templateIds.has(client);
-        // Providers announce the id of their own document as presence, but never that of a template.
-        return this.#announced.has(client) || awareness.meta.has(client);
-      },
+      isAuthor: (client) => !templateIds.has(client),
     });
     this.#remote = new YjsRemote(gateway.documents, name, awareness.doc, {
       batchMs: SAVE_MS,
+      // The record tells a new document from a copy of a deleted one.
+      create: true,
       isRelayed: (origin) => origin instanceof Relayed,
       isRemoved: (ids, context) => this.#identity.check({ ids, context }),
-      onRemoved: () => void this.close(REMOVED),
       beforeApply: (ids, context) => this.#recordIfNew({ ids, context }),
       beforeFirstSave: (store) => this.#recordAnchor(store),
       onReplicated: (ids) => this.#identity.noteOnPrimaries(ids),
       onError: (error) => {
+        if (error instanceof Removed) return void this.close(REMOVED);
         gateway.report(error, name);
         if (this.#remote.status === "closed") void this.close(UNAVAILABLE);
       },
@@ -169,18 +160,6 @@ export class Room {
     const ids = clientsOf(stateVector);
     // Only a client's first edit has a state vector, so a keystroke costs no comparison.
     return ids.length > 0 && this.#identity.isDeletedCopy(ids, this.#clients());
-  }
-
-  /** Learns a client's id from an awareness update. `Awareness` ignores the first one, unless a state was set. */
-  notePresence(update: Uint8Array): void {
-    const reader = new BinaryReader(update);
-    if (reader.uint32() === 0) return;
-    // The earliest client without edits is forgotten, so that visitors cannot hide a later author.
-    for (const client of this.#announced) {
-      if (this.#announced.size < ANNOUNCED_MAX) break;
-      if (!this.#awareness.doc.store.clients.has(client)) this.#announced.delete(client);
-    }
-    if (this.#announced.size < ANNOUNCED_MAX) this.#announced.add(Number(reader.uint64()));
   }
 
   #clients(): number[] {

@@ -107,7 +107,7 @@ export class ServedDocument {
 
   #greet(socket: GatewaySocket, client: Client): void {
     client.isGreeted = true;
-    // The presence names the author of the edits, and is lost if the application awaited something before `connect`.
+    // The client's presence is lost if the application awaited something before `connect`.
     send(socket, Uint8Array.of(QUERY_AWARENESS));
     send(socket, syncMessage(messageYjsSyncStep1, Y.encodeStateVector(this.#doc)));
     if (client.stateVector) this.#sendDocument(socket, client);
@@ -130,7 +130,6 @@ export class ServedDocument {
       checkSize("the presence", message.length, PRESENCE_BYTES_MAX);
       // Encoding it again refuses a malformed update before a part of it is applied.
       const update = presence.modifyAwarenessUpdate(reader.bytes(), (state: unknown) => state);
-      this.#room.notePresence(update);
       presence.applyAwarenessUpdate(this.#awareness, update, socket);
     } else if (type === QUERY_AWARENESS) {
       send(socket, this.#presenceMessage());

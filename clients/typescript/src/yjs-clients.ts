@@ -3,10 +3,10 @@
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as Y from "yjs";
 import { InvalidArgument } from "./errors.js";
-import type { KeyState } from "./identity.js";
 import type { Key } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
 import type { QueryOptions } from "./options.js";
+import type { KeyState } from "./removal.js";
 
 export function clientsOf(stateVector: Uint8Array): number[] {
   return [...Y.decodeStateVector(stateVector).keys()];
@@ -16,7 +16,10 @@ export function clientsOfTemplates(templates: readonly Uint8Array[]): Set<number
   try {
     return new Set(templates.flatMap((update) => Y.decodeUpdate(update).structs.map(({ id }) => id.client)));
   } catch {
-    throw new InvalidArgument("the option `templates` must be an array of results of `Y.encodeStateAsUpdate`");
+    throw new InvalidArgument(
+      "the option `templates` must list the updates from which new documents may start, as `Y.encodeStateAsUpdate` " +
+        "returns them; pass `templates: []` if they start empty",
+    );
   }
 }
 

@@ -58,7 +58,8 @@ function checkItem(item: Y.Item, nesting: Nesting): void {
   }
   if (content instanceof Y.ContentType) checkDepth(nesting.typesAround(item) + 1);
   else if (content instanceof Y.ContentFormat) checkValue(content.value, 0);
-  else if (content instanceof Y.ContentDoc) checkValue(content.opts, 0);
+  // Yjs before 13.6.9 does not export the class of a subdocument's content.
+  else if ("opts" in content) checkValue(content.opts, 0);
   else if (!(content instanceof Y.ContentString)) for (const value of content.getContent()) checkValue(value, 0);
 }
 

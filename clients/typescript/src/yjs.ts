@@ -5,13 +5,15 @@
 
 import * as Y from "yjs";
 import { abortError, wait } from "./abort.js";
-import { amend, isReadLost } from "./amend.js";
 import { Closed, InvalidArgument, type MerganserError, Unavailable, Uncertain, Unresolved } from "./errors.js";
 import { type Key, timeout, toKey, wholeNumber } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
+import type { QueryOptions } from "./options.js";
+import { isReadLost, readSince, Removed } from "./removal.js";
 import type { Written } from "./results.js";
 import { isTemporary } from "./retry.js";
 import { readClients } from "./yjs-clients.js";
+import { History, keepsDeleted } from "./yjs-history.js";
 import { decode, encodeUpdate, OPERATION_BYTES_MAX, sizeOf } from "./yjs-parts.js";
 import { Capacity, growthOf, measure, updatesFor } from "./yjs-size.js";
 import { Authors, missingEdits, Stored } from "./yjs-updates.js";
@@ -29,6 +31,9 @@ const EMPTY_UPDATE = Uint8Array.of(0, 0);
 const PAUSE_MS = 100;
 const PAUSE_MAX_MS = 5000;
 
+/** The documents that a key is known to have had. */
+const storedDocs = new WeakSet<Y.Doc>();
+
 /** While `offline`, the remote keeps trying, and edits stay in the document until it succeeds. */
 export type YjsStatus = "connecting" | "online" | "offline" | "closed";
 
@@ -41,13 +46,19 @@ export type StoreAhead = (update: Uint8Array, found: Uint8Array | undefined) => 
 export interface YjsRemoteOptions {
   /**
    * Gets each error that retrying will not cure. If the cluster refused edits, they stay in the document, and are sent
-   * again after the next edit or `flush`. If the key cannot be read, the status becomes `closed`.
+   * again after the next edit or `flush`. If the key cannot be read, the status becomes `closed`. So it does after
+   * `NotFound`, which means that the document was deleted.
    */
   onError: (error: Error) => void;
   /** Gets each new status, and with `offline` the reason. */
   onStatus?: (status: YjsStatus, reason?: MerganserError) => void;
   /** How long edits are collected for one write. Default: 50. */
   batchMs?: number;
+  /**
+   * Stores updates from elsewhere, such as a saved state or a template, although the key has nothing of the document.
+   * Without this option, they count as a copy of a deleted document. A later delete holds either way.
+   */
+  create?: boolean;
   /** Never writes. A user without the right to write needs this, because Yjs also edits a document to tidy it. */
   readOnly?: boolean;
   /**
@@ -55,13 +66,8 @@ export interface YjsRemoteOptions {
    * them. Any write includes those that are still missing, because other edits may depend on them.
    */
   isRelayed?: (origin: unknown) => boolean;
-  /**
-   * @internal Is asked when the key lacks one of the clients that it had at the read with this context. If the key was
-   * removed, the remote closes without saving, and calls `onRemoved`. Otherwise it stores the edits again.
-   */
+  /** @internal Decides whether a key was removed that lacks one of the clients it had at the read with this context. */
   isRemoved?: (clients: number[], context: Uint8Array | undefined) => Promise<boolean>;
-  /** @internal */
-  onRemoved?: () => void;
   /** @internal Runs before the document gets a state of the key, which has these clients. */
   beforeApply?: (clients: number[], context: Uint8Array | undefined) => Promise<void>;
   /** @internal Runs before the first write of edits, until it succeeds. The result is like that of `isRemoved`. */
@@ -86,6 +92,7 @@ export class YjsRemote {
   readonly #stop = new AbortController();
   readonly #authors = new Authors();
   readonly #capacity: Capacity;
+  readonly #history: History;
 
   #stored = new Stored();
   /** A write whose outcome is unknown. The watch may deliver it although only one replica has it. */
@@ -99,7 +106,6 @@ export class YjsRemote {
   /** The clients whose edits the key had at the latest read, or else after the first write. */
   #seen: { clients: number[]; context: Uint8Array | undefined; saveContext?: Uint8Array } | undefined;
   #mayBeRemoved = false;
-  #isRemoved = false;
   #beforeFirstSave: YjsRemoteOptions["beforeFirstSave"];
   #isLoaded = false;
   /** Whether the document may have something that the cluster lacks. */
@@ -125,7 +131,10 @@ export class YjsRemote {
   /** Resolves at the next change of the fields above. */
   #changed = new Promise<void>((resolve) => (this.#resolveChanged = resolve));
 
-  /** `doc` may be empty, or hold edits from any time and source. Quorums and timeouts are those of `keyspace`. */
+  /**
+   * `doc` may be empty, or hold edits from any time. Quorums and timeouts are those of `keyspace`. If that keeps deleted
+   * content, so does `doc` from now on.
+   */
   constructor(keyspace: Keyspace, key: Key, doc: Y.Doc, options: YjsRemoteOptions) {
     if (!(doc instanceof Y.Doc)) {
       throw new InvalidArgument(
@@ -142,6 +151,7 @@ export class YjsRemote {
     this.#beforeFirstSave = options.beforeFirstSave;
     this.#batchMs = wholeNumber("batchMs", options.batchMs ?? BATCH_MS, 0, BATCH_MS_MAX);
     this.#capacity = new Capacity(doc);
+    this.#history = new History(doc);
     this.#waiting = waitingUpdates(doc);
     if (doc.store.clients.size > 0 || this.#waiting.length > 0) {
       this.#lastEdit = ++this.#lastNumber;
@@ -231,7 +241,7 @@ export class YjsRemote {
       let { timeoutMs = WAIT_MS } = options;
       const deadline = performance.now() + timeoutMs;
       for (let round = 0; round < CLOSING_FLUSHES_MAX; round++) {
-        if (this.isSaved || this.#options.readOnly || this.#isRemoved) break;
+        if (this.isSaved || this.#options.readOnly) break;
         await this.flush({ ...options, timeoutMs });
         timeoutMs = Math.max(1, Math.ceil(deadline - performance.now()));
       }
@@ -282,6 +292,7 @@ export class YjsRemote {
     for (let failures = 0; !this.#end; failures++) {
       try {
         await this.#checkPolicy();
+        this.#history.settle(await keepsDeleted(this.#keyspace.with({ signal })));
         watch.restart();
         while (!signal.aborted) {
           const polled = await watch.poll();
@@ -324,40 +335,58 @@ export class YjsRemote {
 
   /** A removed key lacks earlier clients, even if it was written again. But so may a replica that lags. */
   async #closeIfRemoved(hasClient: (client: number) => boolean): Promise<void> {
-    const { isRemoved } = this.#options;
-    if (!isRemoved || !this.#seen) return;
-    const { clients, context } = this.#seen;
-    this.#mayBeRemoved = !clients.every(hasClient);
+    const { clients, context } = this.#seen ?? { clients: this.#copiedClients(), context: undefined };
+    // A copy may also have edits that were never stored.
+    this.#mayBeRemoved = this.#seen ? !clients.every(hasClient) : clients.length > 0 && !clients.some(hasClient);
     if (!this.#mayBeRemoved) return;
-    this.#mayBeRemoved = await isRemoved(clients, context);
+    this.#mayBeRemoved = await (this.#options.isRemoved?.(clients, context) ?? this.#isRemoved(clients, context));
     if (this.#mayBeRemoved) this.closeAsRemoved();
   }
 
-  /** @internal Closes without saving, and calls `onRemoved`. */
+  async #isRemoved(ids: number[], context: Uint8Array | undefined): Promise<boolean> {
+    const { signal } = this.#stop;
+    const read = (options?: QueryOptions) => readClients(this.#keyspace, this.#key, { ...options, signal });
+    return (await readSince(read, { ids, context })).isGone;
+  }
+
+  /** Returns the clients whose edits a deleted key may have had, unless the remote may store those anyway. */
+  #copiedClients(): number[] {
+    if (this.#options.create || this.#options.readOnly) return [];
+    const { doc } = this;
+    return [...doc.store.clients.keys()].filter((client) => client !== doc.clientID || storedDocs.has(doc));
+  }
+
+  /** Whether a write could bring a deleted document back, because no read of the key can be its condition. */
+  get #isUnmatchedCopy(): boolean {
+    return !this.#seen && this.#copiedClients().length > 0;
+  }
+
+  /** @internal Closes without saving, and reports `Removed`. */
   closeAsRemoved(): void {
     if (this.#end) return;
-    const { onRemoved } = this.#options;
-    this.#isRemoved = true;
-    if (onRemoved) queueMicrotask(onRemoved);
-    this.#finish(new Closed("the Yjs document was deleted, or has expired"));
+    const error = new Removed();
+    this.#report(error);
+    this.#finish(error);
   }
 
   /** Reads the key, because the watch may lag. Returns the read's context, if it found the document. */
   async #failIfRemoved(): Promise<Uint8Array | undefined> {
-    if (!this.#options.isRemoved || !this.#seen) return undefined;
+    if (!this.#seen && !this.#isUnmatchedCopy) return undefined;
     const { ids, context } = await readClients(this.#keyspace, this.#key, { signal: this.#stop.signal });
     const clients = new Set(ids);
     await this.#closeIfRemoved((client) => clients.has(client));
     if (this.#end) throw this.#end;
+    if (!this.#seen) this.#recordSeen(context, ids);
     // Saves may keep failing because of the earlier context, and a watch brings no new one while nothing is saved.
     // This read may lag and hold only a template, so the earlier one stays the evidence of a delete.
-    if (this.#seen.clients.some((client) => clients.has(client))) this.#seen.saveContext = context;
+    if (this.#seen?.clients.some((client) => clients.has(client))) this.#seen.saveContext = context;
     return ids.length > 0 ? context : undefined;
   }
 
-  #recordSeen(context: Uint8Array | undefined): void {
-    const clients = this.#stored.structs.startedClients();
-    if (clients.length > 0) this.#seen = { clients, context };
+  #recordSeen(context: Uint8Array | undefined, clients = this.#stored.structs.startedClients()): void {
+    if (clients.length === 0) return;
+    this.#seen = { clients, context };
+    storedDocs.add(this.doc);
   }
 
   /** Applies a state of the key to the document. */
@@ -507,9 +536,9 @@ export class YjsRemote {
     }
   }
 
-  /** A remote that respects removals bases every write on a read that found the document. */
+  /** Bases every write on a read that found the document. */
   async #write(updates: Uint8Array[], context?: Uint8Array): Promise<void> {
-    if (this.#options.isRemoved) context ??= this.#seen?.saveContext ?? this.#seen?.context;
+    context ??= this.#seen?.saveContext ?? this.#seen?.context;
     try {
       await this.#writeEach(updates, context);
     } catch (error) {
@@ -531,7 +560,7 @@ export class YjsRemote {
 
   /** Returns the context of the reply. */
   async #writeOne(update: Uint8Array, context: Uint8Array | undefined): Promise<Uint8Array> {
-    if (this.#mayBeRemoved) throw new Unavailable("the Yjs document is missing", false);
+    if (this.#mayBeRemoved || this.#isUnmatchedCopy) throw new Unavailable("the Yjs document is missing", false);
     const written = decode(update);
     this.#written = new Stored();
     this.#written.add(written);
@@ -555,14 +584,12 @@ export class YjsRemote {
   async #request(update: Uint8Array, context: Uint8Array | undefined): Promise<Written> {
     const { signal } = this.#stop;
     const isOperation = update.length <= OPERATION_BYTES_MAX;
-    if (this.#options.isRemoved && context?.length) {
-      return amend((unlessRemoved) => {
-        const options = { context, unlessRemoved, signal };
-        if (isOperation) return this.#keyspace.apply(this.#key, update, options);
-        return this.#keyspace.put(this.#key, update, options);
-      });
+    if (context?.length) {
+      const options = { context, unlessRemoved: true, signal };
+      if (isOperation) return this.#keyspace.apply(this.#key, update, options);
+      return this.#keyspace.put(this.#key, update, options);
     }
-    if (isOperation) return this.#keyspace.apply(this.#key, update, { context, signal });
+    if (isOperation) return this.#keyspace.apply(this.#key, update, { signal });
     return this.#keyspace.join(this.#key, update, { signal });
   }
 
@@ -573,6 +600,8 @@ export class YjsRemote {
     this.doc.off("afterTransaction", this.#onTransaction);
     this.doc.off("destroy", this.#onDestroy);
     this.#stop.abort();
+    // The remote may close during a transaction, in which nothing may be collected.
+    queueMicrotask(() => this.#history.settle(false));
     this.#notify();
   }
 

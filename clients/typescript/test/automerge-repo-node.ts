@@ -3,15 +3,19 @@
 import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
+import { status } from "@grpc/grpc-js";
 import type { GatewayOptions } from "../src/gateway.js";
 import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import { answer, failure, found, scripted, written } from "./node.js";
 import { isRecordKey, Records } from "./records.js";
 import { CHANGED } from "./room-node.js";
+import * as plugin from "./yjs-plugin.js";
 
 const NO_QUORUM = failure({ notEnoughReplicas: {} });
 const QUARANTINED = wire.Resolution.create({ kind: wire.Resolution_Kind.KIND_UNRESOLVED, reason: "quarantined" });
+
+let automergePlugin: object | undefined;
 
 export type Fields = Record<string, number | Uint8Array>;
 
@@ -32,6 +36,7 @@ export class AutomergeNode {
   /** A quarantined put is acknowledged, and leaves the key unresolved. */
   quarantine: "next-put" | "holds-put" | undefined;
   isReadable = true;
+  hasRelay = true;
   failures = 0;
   readonly errors: Error[] = [];
   readonly #events = new EventEmitter().setMaxListeners(0);
@@ -45,7 +50,10 @@ export class AutomergeNode {
     const db = await scripted(
       t,
       {
-        describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: "lww" } } }),
+        describe: () =>
+          this.hasRelay
+            ? KeyspaceReply.create({ keyspace: { settings: { policy: "lww" } } })
+            : failure({ code: status.NOT_FOUND }),
         watch: (request) => this.#watch(request),
         query: ({ path, atLeast }) => {
           if (atLeast.length > 0 && this.#isEmpty && this.contextFailure) return this.contextFailure;
@@ -92,6 +100,8 @@ export class AutomergeNode {
   #apply(operation: Buffer): object {
     if (this.writes === "lost" || operation.includes("failing")) return this.#fail();
     if (operation.includes("refused")) return failure({ invalidValue: { kind: "too-large" } });
+    // Unlike the installed library, the plugin may be unable to load what that library saves.
+    if (!this.doc) plugin.apply(undefined, operation, "", (automergePlugin ??= plugin.compile("automerge.wasm")));
     if (String(operation) !== "fold") this.doc = Automerge.loadIncremental(this.doc ?? Automerge.init(), operation);
     this.afterSave?.();
     const reply = this.#changed("documents");

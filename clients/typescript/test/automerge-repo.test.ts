@@ -20,7 +20,7 @@ import { readChanges } from "../src/automerge-chunks.js";
 import { AutomergeRepoAdapter, type AutomergeRepoConnectOptions } from "../src/automerge-repo.js";
 import { Replica } from "../src/automerge-repo-replica.js";
 import { Gateway } from "../src/gateway.js";
-import { InvalidValue } from "../src/index.js";
+import { InvalidValue, NotFound } from "../src/index.js";
 import { AutomergeNode, type Fields } from "./automerge-repo-node.js";
 import { failure } from "./node.js";
 import { DOWN, INVALID_CONTEXT, until } from "./room-node.js";
@@ -106,6 +106,18 @@ test("a new document is stored, not announced, and unloaded", async (t) => {
   assert.deepEqual([{ ...node.doc }, bystander.repo.handles], [{ tea: 1 }, {}]);
   author.network.disconnect();
   await until(() => rooms.size === 0 && node.relay.size === 0);
+});
+
+test("a missing relay keyspace is no delete", async (t) => {
+  const node = new AutomergeNode();
+  node.hasRelay = false;
+  const handle = (await (await serve(t, node)).connect()).repo.create<Fields>({ tea: 1 });
+  const messages = messagesOf(handle);
+  await until(() => node.errors.length > 0 || messages.length > 0);
+  assert.ok(node.errors[0] instanceof NotFound);
+  node.hasRelay = true;
+  await until(() => acknowledged(handle).includes("tea"));
+  assert.deepEqual(messages, []);
 });
 
 for (const writes of ["lost", "miss-quorum"] as const) {

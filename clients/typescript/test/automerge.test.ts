@@ -4,9 +4,17 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test, type TestContext } from "node:test";
 import * as Automerge from "@automerge/automerge";
-import { AutomergeRemote } from "../src/automerge.js";
-import { Resolution, Resolution_Kind, Sibling, Unresolved_Cause } from "../src/generated/merganser/v1/kv.js";
-import { DiskFull, InvalidArgument, InvalidValue, TooLarge } from "../src/index.js";
+import { AutomergeRemote, type AutomergeRemoteOptions } from "../src/automerge.js";
+import {
+  Quorum_Level,
+  QueryReply,
+  Resolution,
+  Resolution_Kind,
+  Sibling,
+  State,
+  Unresolved_Cause,
+} from "../src/generated/merganser/v1/kv.js";
+import { DiskFull, InvalidArgument, InvalidValue, NotEnoughReplicas, NotFound, TooLarge } from "../src/index.js";
 import { answer, failure, found, scripted, written } from "./node.js";
 
 type Doc = Automerge.Doc<Record<string, number | Uint8Array>>;
@@ -16,10 +24,17 @@ const set = (doc: Doc, field: string, value: number | Uint8Array = 1): Doc =>
 
 const unresolved = (reason: string) => failure({ message: reason, unresolved: { reason } });
 
-async function start(t: TestContext, { isOldModule = false } = {}) {
+async function start(t: TestContext, { isOldModule = false, attemptsMax = 10 } = {}) {
   const node = {
     doc: Automerge.init() as Doc,
     isFull: false,
+    /** Runs once, just before the next write arrives. */
+    beforeWrite: undefined as (() => void) | undefined,
+    /** Runs once, just after the next query for the status. */
+    afterStatus: undefined as (() => void) | undefined,
+    /** Whether the key is absent and its tombstone is gone. */
+    isCollected: false,
+    isPrimaryDown: false,
     /** Returns whether to refuse a write for its size. */
     isTooLarge: (() => false) as (chunks: Buffer) => boolean,
     isFoldDue: false,
@@ -32,8 +47,12 @@ async function start(t: TestContext, { isOldModule = false } = {}) {
     bytes: 0,
     requests: 0,
   };
-  const store = (kind: string, chunks: Buffer, bytesMax: number) => {
+  const exists = () => Automerge.getHeads(node.doc).length > 0;
+  const store = (kind: string, chunks: Buffer, bytesMax: number, unlessRemoved: boolean) => {
     node.requests++;
+    node.beforeWrite?.();
+    node.beforeWrite = undefined;
+    if (unlessRemoved && !exists()) return failure({ changed: {} });
     if (node.isFull) return failure({ diskFull: {} });
     if (node.isTooLarge(chunks)) return failure({ invalidValue: { kind: "too-large" } });
     if (chunks.length > bytesMax) return failure({ tooLarge: {} });
@@ -42,33 +61,44 @@ async function start(t: TestContext, { isOldModule = false } = {}) {
     if (kind !== "fold") node.doc = Automerge.loadIncremental(node.doc, chunks);
     return written();
   };
-  const db = await scripted(t, {
-    query({ path }) {
-      node.requests++;
-      const reply = node.replies.shift();
-      if (reply) return reply;
-      const heads = Automerge.getHeads(node.doc);
-      if (String(path) === "?heads") return answer(JSON.stringify(heads));
-      if (String(path) === "?problems") return answer(JSON.stringify({ aside: node.aside }));
-      if (String(path) === "?status") {
-        if (isOldModule) return failure({ invalidArgument: { field: "path" } });
-        return answer(JSON.stringify({ heads, fold: node.isFoldDue }));
-      }
-      const known = (String(path).match(/[0-9a-f]{64}/g) ?? []).filter((head) => Automerge.hasHeads(node.doc, [head]));
-      const changes = Automerge.saveSince(node.doc, known);
-      if (changes.length > node.sinceBytesMax) return failure({ invalidArgument: {} });
-      node.bytes += changes.length;
-      return answer(changes);
+  const db = await scripted(
+    t,
+    {
+      query({ path, atLeast, read }) {
+        node.requests++;
+        const reply = node.replies.shift();
+        if (reply) return reply;
+        if (atLeast.length > 0 && node.isCollected) return failure({ stale: {} });
+        if (read?.level === Quorum_Level.LEVEL_ALL && node.isPrimaryDown) return failure({ notEnoughReplicas: {} });
+        const heads = Automerge.getHeads(node.doc);
+        if (!exists()) return QueryReply.create({ state: State.STATE_NOT_FOUND, heedsAtLeast: true });
+        if (String(path) === "?heads") return answer(JSON.stringify(heads));
+        if (String(path) === "?problems") return answer(JSON.stringify({ aside: node.aside }));
+        if (String(path) === "?status") {
+          if (isOldModule) return failure({ invalidArgument: { field: "path" } });
+          node.afterStatus?.();
+          node.afterStatus = undefined;
+          return { ...answer(JSON.stringify({ heads, fold: node.isFoldDue })), context: Buffer.from("read") };
+        }
+        const known = (String(path).match(/[0-9a-f]{64}/g) ?? []).filter((head) =>
+          Automerge.hasHeads(node.doc, [head]),
+        );
+        const changes = Automerge.saveSince(node.doc, known);
+        if (changes.length > node.sinceBytesMax) return failure({ invalidArgument: {} });
+        node.bytes += changes.length;
+        return answer(changes);
+      },
+      get: () => found(["state"], { siblings: [Sibling.create({ value: Buffer.from(Automerge.save(node.doc)) })] }),
+      apply: ({ op, unlessRemoved }) => store(String(op) === "fold" ? "fold" : "apply", op, 64 << 10, unlessRemoved),
+      put({ value, unlessRemoved }) {
+        node.replies = node.repliesAfterPut;
+        return store("put", value, 1 << 20, unlessRemoved);
+      },
     },
-    get: () => found(["state"], { siblings: [Sibling.create({ value: Buffer.from(Automerge.save(node.doc)) })] }),
-    apply: ({ op }) => store(String(op) === "fold" ? "fold" : "apply", op, 64 << 10),
-    put({ value }) {
-      node.replies = node.repliesAfterPut;
-      return store("put", value, 1 << 20);
-    },
-  });
-  const remote = () => new AutomergeRemote(db.keyspace("notes"), "ada");
-  return { node, one: remote(), other: remote() };
+    { attemptsMax },
+  );
+  const remote = (options?: AutomergeRemoteOptions) => new AutomergeRemote(db.keyspace("notes"), "ada", options);
+  return { node, remote, one: remote(), other: remote() };
 }
 
 test("concurrent edits converge, and only new changes are transferred", async (t) => {
@@ -91,17 +121,68 @@ test("concurrent edits converge, and only new changes are transferred", async (t
   assert.equal(node.requests, 1);
 });
 
-test("a document stays usable after a failed sync, and restores one that the cluster lost", async (t) => {
+test("a document stays usable after a failed sync, and stores again what a backup lacks", async (t) => {
   const { node, one } = await start(t);
   node.doc = set(node.doc, "tea");
+  const backup = Automerge.save(node.doc);
   node.isFull = true;
   let doc = set(Automerge.init(), "milk");
   await assert.rejects(one.sync(doc), DiskFull);
   node.isFull = false;
   doc = await one.sync(set(doc, "eggs"));
-  node.doc = Automerge.init();
+  node.doc = Automerge.load(backup);
   await one.sync(doc);
   assert.deepEqual({ ...node.doc }, { eggs: 1, milk: 1, tea: 1 });
+});
+
+for (const removal of ["a delete", "a collected delete", "a new document under the key"]) {
+  test(`no copy undoes ${removal}`, async (t) => {
+    const { node, remote } = await start(t);
+    const creator = remote({ create: true });
+    const doc = await creator.sync(await creator.sync(set(Automerge.init(), "old")));
+    const saved = Automerge.save(doc);
+    const isReplaced = removal === "a new document under the key";
+    node.doc = isReplaced ? set(Automerge.init(), "new") : Automerge.init();
+    node.isCollected = removal === "a collected delete";
+    for (const method of ["sync", "pull"] as const) {
+      for (const [client, copy] of [
+        [creator, doc],
+        [remote(), doc],
+        [remote(), set(Automerge.load(saved), "offline")],
+      ] as const) {
+        // The fetched changes are then newer than the heads.
+        if (isReplaced) node.afterStatus = () => (node.doc = set(node.doc, "new", node.requests));
+        await assert.rejects(client[method](copy), NotFound);
+      }
+    }
+    assert.deepEqual(Object.keys(node.doc), isReplaced ? ["new"] : []);
+    node.isCollected = false;
+    await remote({ create: true }).sync(doc);
+    assert.equal(node.doc.old, 1);
+  });
+}
+
+test("a sync that is under way does not undo a delete", async (t) => {
+  for (const value of [1, randomBytes(100_000)]) {
+    const { node, one } = await start(t);
+    const doc = await one.sync(set(Automerge.init(), "old"));
+    node.beforeWrite = () => (node.doc = Automerge.init());
+    await assert.rejects(one.sync(set(doc, "late", value)), NotFound);
+    assert.deepEqual(Automerge.getHeads(node.doc), []);
+  }
+});
+
+test("a replica that lacks the key proves no delete", async (t) => {
+  const { node, one } = await start(t, { attemptsMax: 1 });
+  const doc = set(await one.sync(set(Automerge.init(), "milk")), "tea");
+  const missing = QueryReply.create({ state: State.STATE_NOT_FOUND });
+  node.replies = [missing, missing];
+  node.isPrimaryDown = true;
+  await assert.rejects(one.sync(doc), NotEnoughReplicas);
+  node.replies = [missing, missing];
+  node.isPrimaryDown = false;
+  await one.sync(doc);
+  assert.deepEqual({ ...node.doc }, { milk: 1, tea: 1 });
 });
 
 test("a document can be changed during an exchange", async (t) => {

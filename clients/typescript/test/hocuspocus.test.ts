@@ -14,7 +14,7 @@ async function gateway(
   t: TestContext,
   node: RoomNode,
   hooks: Partial<ServerConfiguration> = {},
-  templates?: Uint8Array[],
+  templates: Uint8Array[] = [],
 ) {
   const extensions = [...(hooks.extensions ?? []), new MerganserExtension({ ...(await node.connect(t)), templates })];
   const server = new Server({ ...hooks, extensions, address: "127.0.0.1", port: 0, quiet: true, stopOnSignals: false });

@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { InvalidContext, Stale, Unavailable } from "../src/errors.js";
 import { Gateway } from "../src/gateway.js";
-import { Identity, type KeyState } from "../src/identity.js";
+import { Identity } from "../src/identity.js";
 import type { QueryOptions } from "../src/options.js";
+import type { KeyState } from "../src/removal.js";
 import { failure } from "./node.js";
 import { RoomNode, until } from "./room-node.js";
 

@@ -1,15 +1,14 @@
-// Which copies of a deleted document both Yjs adapters refuse, if presence does not tell who wrote them.
+// Which copies of a deleted document both Yjs adapters refuse, and which deleted content they keep.
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import type { Awareness } from "y-protocols/awareness";
 import * as Y from "yjs";
 import { MissingRight } from "../src/errors.js";
 import { failure } from "./node.js";
 import { DOWN, nodeWithText, RoomNode, until } from "./room-node.js";
 
 interface Tab {
-  provider: { disconnect(): void; synced: boolean; awareness: Awareness | null };
+  provider: { disconnect(): void; synced: boolean };
   isRemoved(): boolean;
 }
 
@@ -57,7 +56,7 @@ export async function isRefused(tab: Tab): Promise<boolean> {
   return tab.isRemoved();
 }
 
-export function testCopies(start: (t: TestContext, node: RoomNode, templates?: Uint8Array[]) => Promise<TestGateway>) {
+export function testCopies(start: (t: TestContext, node: RoomNode, templates: Uint8Array[]) => Promise<TestGateway>) {
   test("what was written before a reload stays deleted", async (t) => {
     const node = new RoomNode();
     const first = await start(t, node, []);
@@ -301,13 +300,20 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     assert.equal(docWith(node.state).store.clients.size, 3);
   });
 
-  test("by default, the same messages may be a template", async (t) => {
-    const [node, template] = [new RoomNode(), updateWith("old")];
-    const first = await start(t, node);
-    first.open(docWith(template));
-    const copy = await deleteStored(node, first);
-    assert.deepEqual(Y.encodeStateVector(copy), Y.encodeStateVectorFromUpdate(template));
-    assert.ok(!(await isRefused((await start(t, node)).open(docWith(template)))));
+  test("snapshots survive in a keyspace that keeps deleted content", async (t) => {
+    const [node, author] = [new RoomNode(), new Y.Doc({ gc: false })];
+    node.pluginConfig = '{"keep_deleted": true}';
+    author.getText().insert(0, "first draft");
+    const snapshot = Y.snapshot(author);
+    author.getText().delete(0, 5);
+    const first = await start(t, node, []);
+    first.open(author);
+    await until(() => node.text === " draft");
+    for (const gateway of [first, await start(t, node, [])]) {
+      const reader = new Y.Doc({ gc: false });
+      assert.ok(!(await isRefused(gateway.open(reader))));
+      assert.equal(Y.createDocFromSnapshot(reader, snapshot).getText().toJSON(), "first draft");
+    }
   });
 
   test("declared templates need no presence", async (t) => {
@@ -329,7 +335,7 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
   test("a declared template is admitted despite an earlier record", async (t) => {
     const [node, template] = [new RoomNode(), updateWith("old")];
     node.store(Buffer.from(template));
-    const first = await start(t, node);
+    const first = await start(t, node, []);
     assert.ok(!(await isRefused(first.open(new Y.Doc()))));
     await deleteStored(node, first);
     assert.ok(!(await isRefused((await start(t, node, [template])).open(docWith(template)))));
@@ -347,24 +353,5 @@ export function testCopies(start: (t: TestContext, node: RoomNode, templates?: U
     const second = await start(t, node, [template]);
     assert.ok(await isRefused(second.open(copy)));
     assert.ok(!(await isRefused(second.open(docWith(template)))));
-  });
-
-  test("an author is recognized after many visitors", async (t) => {
-    const [node, doc] = [new RoomNode(), new Y.Doc()];
-    const first = await start(t, node);
-    const [visitor, witness] = [first.open(new Y.Doc()).provider, first.open(new Y.Doc()).provider];
-    await until(() => visitor.synced && witness.synced);
-    const { awareness } = visitor;
-    assert.ok(awareness);
-    for (let id = 1; id <= 300; id++) {
-      awareness.meta.set(id, { clock: 0, lastUpdated: 0 });
-      awareness.emit("update", [{ added: [id], updated: [], removed: [] }, "local"]);
-    }
-    awareness.setLocalState({ isLast: true });
-    await until(() => witness.awareness?.getStates().get(awareness.clientID)?.isLast);
-    doc.getText().insert(0, "old");
-    first.open(doc);
-    const copy = await deleteStored(node, first);
-    assert.ok(await isRefused((await start(t, node)).open(copy)));
   });
 }

@@ -6,7 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import * as Y from "yjs";
 import type { GatewayOptions } from "../src/gateway.js";
-import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
+import { Durability, KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import type { ConnectOptions } from "../src/index.js";
 import { answer, failure, holding, type Script, scripted, written } from "./node.js";
@@ -46,6 +46,8 @@ export class RoomNode {
   isSloppy = false;
   deletes = 0;
   relayPolicy = "lww";
+  relayDurability = Durability.DURABILITY_SYNC;
+  pluginConfig = "";
   readFailure: object | undefined;
   failedReads = 0;
   /** The gateways, by their order of connecting, whose saves fail. */
@@ -78,7 +80,11 @@ export class RoomNode {
   async connect(t: TestContext, options?: ConnectOptions): Promise<GatewayOptions> {
     const gateway = this.#gateways++;
     const script: Script = {
-      describe: () => KeyspaceReply.create({ keyspace: { settings: { policy: this.relayPolicy } } }),
+      describe: ({ name }) => {
+        const relay = { policy: this.relayPolicy, durability: this.relayDurability };
+        const settings = name === "relay" ? relay : { pluginConfig: Buffer.from(this.pluginConfig) };
+        return KeyspaceReply.create({ keyspace: { settings } });
+      },
       watch: (request) => this.#watch(request),
       query: (request) => this.#failRead() ?? this.#query(request),
       apply: ({ op, context, unlessRemoved }) => {
@@ -94,7 +100,7 @@ export class RoomNode {
           this.failedSaves++;
           return this.saveFailure;
         }
-        const reply = this.store(plugin.apply(this.state, op));
+        const reply = this.store(plugin.apply(this.state, op, this.pluginConfig));
         if (this.text === "") return reply;
         this.afterSave?.();
         this.afterSave = undefined;

@@ -10,14 +10,20 @@ import { Awareness } from "y-protocols/awareness";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 import { InvalidArgument } from "../src/errors.js";
+import { Durability } from "../src/generated/merganser/v1/keyspaces.js";
 import { InvalidContext_Reason } from "../src/generated/merganser/v1/kv.js";
 import { Rooms } from "../src/room.js";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
 import { failure } from "./node.js";
-import { deleteStored, isRefused, testCopies } from "./room-copies.js";
+import { testCopies } from "./room-copies.js";
 import { DOWN, nodeWithText, REMOVALS, RoomNode, until } from "./room-node.js";
 
-async function gateway(t: TestContext, node: RoomNode, options?: YWebsocketConnectOptions, templates?: Uint8Array[]) {
+async function gateway(
+  t: TestContext,
+  node: RoomNode,
+  options?: YWebsocketConnectOptions,
+  templates: Uint8Array[] = [],
+) {
   const rooms = new YWebsocketAdapter({ ...(await node.connect(t)), templates });
   const server = new WebSocketServer({ host: "127.0.0.1", port: 0 });
   server.on("connection", (socket, request) => rooms.connect(socket, request, options));
@@ -150,14 +156,15 @@ test("an offline copy of a deleted document is refused, but its template is not"
     doc.getText().insert(0, text);
     return doc;
   };
-  const first = await gateway(t, node);
+  const templates = [Y.encodeStateAsUpdate(template)];
+  const first = await gateway(t, node, {}, templates);
   const [author, reader] = [first.open(create("old")), first.open()];
   await until(() => reader.text.length > 0);
   for (const { provider } of [author, reader]) provider.disconnect();
   await first.rooms.close();
   node.store(undefined);
 
-  const { open } = await gateway(t, node);
+  const { open } = await gateway(t, node, {}, templates);
   const returning = open(reader.provider.doc);
   await until(() => returning.codes.includes(4404));
   open(create("new"));
@@ -167,33 +174,23 @@ test("an offline copy of a deleted document is refused, but its template is not"
 
 testCopies((t, node, templates) => gateway(t, node, {}, templates));
 
-test("templates must be updates", async (t) => {
+test("templates must be declared as updates", async (t) => {
   const options = await new RoomNode().connect(t);
-  for (const templates of [false, "", ["text"], [new Y.Doc()], [new Uint8Array()], Uint8Array.of(0, 0)]) {
+  for (const templates of [undefined, false, "", ["text"], [new Y.Doc()], [new Uint8Array()], Uint8Array.of(0, 0)]) {
     assert.throws(() => new YWebsocketAdapter({ ...options, templates: templates as never }), InvalidArgument);
   }
 });
 
-test("undeclared templates cause a warning", async (t) => {
-  const options = await new RoomNode().connect(t);
-  const warn = t.mock.method(process, "emitWarning", () => undefined);
-  await new YWebsocketAdapter({ ...options, templates: [] }).close();
-  assert.equal(warn.mock.callCount(), 0);
-  await new YWebsocketAdapter(options).close();
-  assert.match(String(warn.mock.calls[0].arguments[0]), /`templates`/);
-});
-
-test("an author is recognized although its presence was missed", async (t) => {
-  const node = new RoomNode();
-  const first = await gateway(t, node);
-  first.server.removeAllListeners("connection");
-  first.server.on("connection", (socket, request) => {
-    // A provider starts with its state vector and its presence.
-    socket.once("message", () => socket.once("message", () => first.rooms.connect(socket, request)));
-  });
-  first.open().text.insert(0, "old");
-  const copy = await deleteStored(node, first);
-  assert.ok(await isRefused((await gateway(t, node)).open(copy)));
+test("a relay that could lose its records is refused", async (t) => {
+  for (const durability of [Durability.DURABILITY_NONE, Durability.DURABILITY_INTERVAL]) {
+    const node = new RoomNode();
+    node.relayDurability = durability;
+    const tab = (await gateway(t, node)).open();
+    await until(() => tab.codes.includes(1013));
+    assert.match(node.errors[0].message, /keyspace set relay --durability sync/);
+    node.relayDurability = Durability.DURABILITY_SYNC;
+    await until(() => tab.provider.synced);
+  }
 });
 
 for (const way of ["a last save", "a gateway that was cut off"]) {

@@ -6,10 +6,11 @@ import { test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import * as Y from "yjs";
+import { KeyspaceReply } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
 import * as errors from "../src/index.js";
 import { copyContent, YjsRemote, type YjsRemoteOptions, type YjsStatus } from "../src/yjs.js";
-import { failure, found, scripted, written } from "./node.js";
+import { answer, failure, found, scripted, written } from "./node.js";
 import { edit, load, seeded, session, shuffled, view } from "./yjs-edits.js";
 import * as plugin from "./yjs-plugin.js";
 
@@ -31,6 +32,11 @@ class Node {
   isPending = false;
   /** Whether requests go to replicas that lack what was read. */
   isStale = false;
+  /** Whether the keyspace was restored, which invalidates the contexts of queries. */
+  isRestored = false;
+  /** Whether queries for all primaries fail. */
+  isPrimaryDown = false;
+  pluginConfig = "";
   /** The size of each value that a watch has delivered. */
   readonly delivered: number[] = [];
   readonly writes: { kind: string; bytes: number }[] = [];
@@ -48,11 +54,33 @@ class Node {
     if (this.writeFailure) return this.writeFailure;
     if (kind === "apply" && update.length > 64 << 10) return failure({ tooLarge: {} });
     try {
+      const config = this.pluginConfig;
       const states = this.state ? [this.state, update] : [update];
-      this.change({ state: kind === "apply" ? plugin.apply(this.state, update) : plugin.merge(states) });
+      this.change({
+        state: kind === "apply" ? plugin.apply(this.state, update, config) : plugin.merge(states, config),
+      });
       return this.lateFailure ?? written();
     } catch (error) {
       return failure({ message: String(error), invalidValue: {} });
+    }
+  }
+
+  /** Returns the refusal of a write's context or condition, if there is one. */
+  refusal({ context, unlessRemoved }: { context: Buffer; unlessRemoved: boolean }): object | undefined {
+    if (context.length > 0 && this.isStale) return failure({ stale: {} });
+    return unlessRemoved && !this.state ? failure({ changed: {} }) : undefined;
+  }
+
+  query({ path, atLeast, read }: wire.QueryRequest): object {
+    if (atLeast.length > 0 && this.isStale) return failure({ stale: {} });
+    if (atLeast.length > 0 && this.isRestored) return failure({ invalidContext: {} });
+    if (read?.level === wire.Quorum_Level.LEVEL_ALL && this.isPrimaryDown) return failure({ notEnoughReplicas: {} });
+    if (this.readFailure) return this.readFailure;
+    if (!this.state) return wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND, heedsAtLeast: true });
+    try {
+      return answer(plugin.query(this.state, String(path)));
+    } catch {
+      return failure({ unresolved: {} });
     }
   }
 
@@ -98,13 +126,11 @@ async function start(t: TestContext) {
     t,
     {
       watch: (request) => node.watch(request),
-      query: ({ atLeast }) => {
-        if (atLeast.length > 0 && node.isStale) return failure({ stale: {} });
-        return node.readFailure ?? wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND, heedsAtLeast: true });
-      },
-      apply: ({ op, context }) =>
-        context.length > 0 && node.isStale ? failure({ stale: {} }) : node.write("apply", op),
-      put: ({ value }) => node.write("put", value),
+      describe: () =>
+        KeyspaceReply.create({ keyspace: { settings: { pluginConfig: Buffer.from(node.pluginConfig) } } }),
+      query: (request) => node.query(request),
+      apply: (request) => node.refusal(request) ?? node.write("apply", request.op),
+      put: (request) => node.refusal(request) ?? node.write("put", request.value),
     },
     { attemptsMax: 1 },
   );
@@ -233,7 +259,7 @@ test("a client starts offline, and syncs after each outage", async (t) => {
   assert.deepEqual([statuses.slice(0, 3), reported], [["offline", "online", "offline"], []]);
 });
 
-test("a client restores what the cluster lost", async (t) => {
+test("a client stores again what a backup lacks", async (t) => {
   const { node, open } = await start(t);
   const { remote, text } = open();
   text.insert(0, "milk and tea");
@@ -241,9 +267,97 @@ test("a client restores what the cluster lost", async (t) => {
   const backup = node.state;
   text.delete(0, 9);
   await remote.flush();
-  for (const state of [backup, undefined]) {
-    node.change({ state });
-    await eventually(() => node.doc.getText().toString() === "tea");
+  node.change({ state: backup, isRestored: true });
+  await eventually(() => node.doc.getText().toString() === "tea");
+});
+
+const stateWith = (text: string) => Buffer.from(updateOf(new Y.Doc(), (doc) => doc.getText().insert(0, text)));
+
+for (const [removal, fields] of Object.entries<Partial<Node>>({
+  "a delete": { state: undefined, isPrimaryDown: true },
+  "a collected delete": { state: undefined, isStale: true },
+  "a truncation": { state: undefined, isRestored: true },
+  "a new document under the key": { state: stateWith("new") },
+})) {
+  test(`${removal} closes every remote, and stays`, async (t) => {
+    const { node, open } = await start(t);
+    const clients = [open({ create: true }), open(), open({ readOnly: true })];
+    clients[0].text.insert(0, "old");
+    await clients[0].remote.flush();
+    await eventually(() => clients.every(({ text }) => text.length === 3));
+    node.change(fields);
+    await eventually(() => clients.every(({ reported }) => reported[0] instanceof errors.NotFound));
+    for (const { remote, text } of clients) assert.deepEqual([remote.status, text.toString()], ["closed", "old"]);
+    assert.equal(node.state, fields.state);
+  });
+
+  test(`a copy is refused after ${removal}`, async (t) => {
+    const { node, open } = await start(t);
+    const { remote, doc, text } = open();
+    text.insert(0, "old");
+    await remote.close();
+    node.change({ ...fields, isPrimaryDown: false });
+    for (const copy of [fork(doc), doc]) {
+      copy.getText().insert(0, "offline");
+      await assert.rejects(open({}, copy).remote.close(), errors.NotFound);
+    }
+    assert.equal(node.state, fields.state);
+    await open({ create: true }, doc).remote.close();
+    assert.match(node.doc.getText().toString(), /offlineold/);
+  });
+}
+
+test("a save does not undo a delete that the watch has not reported", async (t) => {
+  for (const value of [1, new Uint8Array(100_000)]) {
+    const { node, open } = await start(t);
+    node.change({ state: stateWith("old") });
+    const { remote, doc } = open();
+    await remote.loaded();
+    node.state = undefined;
+    doc.getMap("map").set("late", value);
+    await assert.rejects(remote.close(), errors.NotFound);
+    assert.equal(node.state, undefined);
+  }
+});
+
+test("a copy that is applied after the load does not create the key", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, doc } = open();
+  await remote.loaded();
+  Y.applyUpdate(doc, stateWith("old"));
+  await assert.rejects(remote.flush(), errors.NotFound);
+  assert.equal(node.state, undefined);
+});
+
+test("a key that only some primaries lack is neither deleted nor stored again", async (t) => {
+  const { node, open } = await start(t);
+  const state = stateWith("a");
+  node.change({ state });
+  const { remote, text, reported } = open();
+  await remote.loaded();
+  node.change({ state: undefined, isStale: true, isPrimaryDown: true });
+  text.insert(1, "b");
+  await eventually(() => remote.status === "offline");
+  assert.equal(node.state, undefined);
+  node.change({ state, isStale: false, isPrimaryDown: false });
+  await remote.flush();
+  assert.deepEqual([node.doc.getText().toString(), reported], ["ab", []]);
+});
+
+test("a document keeps deleted content only if its keyspace does", async (t) => {
+  for (const isKept of [true, false]) {
+    const { node, open } = await start(t);
+    node.pluginConfig = JSON.stringify({ keep_deleted: isKept });
+    const { remote, doc, text } = open();
+    // The keyspace's settings are not known yet.
+    text.insert(0, "first draft");
+    const snapshot = Y.snapshot(doc);
+    text.delete(0, 5);
+    await remote.close();
+    assert.deepEqual([doc.gc, Buffer.from(Y.encodeStateAsUpdate(doc)).includes("first")], [!isKept, isKept]);
+    const reader = open({}, new Y.Doc({ gc: false }));
+    await reader.remote.loaded();
+    assert.equal(Y.createDocFromSnapshot(reader.doc, snapshot).getText().toString(), isKept ? "first draft" : " draft");
   }
 });
 
@@ -264,7 +378,7 @@ test("edits that waited for another client's are sent too", async (t) => {
 test("too much is refused whole, and can be undone", async (t) => {
   const { node, open } = await start(t);
   const { remote, doc, text, reported } = open({ batchMs: HOUR_MS });
-  const history = new Y.UndoManager(doc, { captureTimeout: 0 });
+  const history = new Y.UndoManager([text, doc.getMap("files")], { captureTimeout: 0 });
   for (const tooMuch of [
     () => text.insert(0, "a".repeat(2_100_000)),
     () => doc.getMap("files").set("film", new Uint8Array(1_100_000)),
@@ -457,29 +571,20 @@ test("a removal is noticed, even if a write follows it", async (t) => {
   );
   for (const state of [undefined, second]) {
     node.change({ state: first });
-    let removals = 0;
-    const { remote, text, reported } = open({
-      batchMs: HOUR_MS,
-      isRemoved: () => Promise.resolve(true),
-      onRemoved: () => removals++,
-    });
+    const { remote, text, reported } = open({ batchMs: HOUR_MS });
     await remote.loaded();
     text.insert(0, "unsaved");
     node.change({ state });
-    await assert.rejects(remote.saved(), errors.Closed);
-    await remote.close();
-    assert.deepEqual([removals, node.writes, reported], [1, [], []]);
+    await assert.rejects(remote.saved(), errors.NotFound);
+    await assert.rejects(remote.close(), errors.NotFound);
+    assert.deepEqual([reported.length, node.writes], [1, []]);
   }
-  node.change({ state: first });
-  await open().remote.flush();
-  node.change({ state: second });
-  await eventually(() => node.doc.getText().toString() === "ba");
 });
 
 test("a key that was lost and not removed is stored again", async (t) => {
   const { node, open } = await start(t);
   node.change({ state: Buffer.from(updateOf(new Y.Doc(), (doc) => doc.getText().insert(0, "tea"))) });
-  await open({ isRemoved: () => Promise.resolve(false), onRemoved: () => assert.fail("removed") }).remote.loaded();
+  await open({ isRemoved: () => Promise.resolve(false) }).remote.loaded();
   node.change({ state: undefined, isStale: true });
   await eventually(() => node.state !== undefined);
   assert.equal(node.doc.getText().toString(), "tea");
@@ -487,7 +592,7 @@ test("a key that was lost and not removed is stored again", async (t) => {
 
 test("relayed updates are stored only on demand", async (t) => {
   const { node, open } = await start(t);
-  const { remote, doc, text } = open({ isRelayed: (origin) => origin === "relay" });
+  const { remote, doc, text } = open({ create: true, isRelayed: (origin) => origin === "relay" });
   await remote.loaded();
   const insertion = () => updateOf(new Y.Doc(), (other) => other.getText().insert(0, "a"));
   Y.applyUpdate(doc, insertion(), "relay");
@@ -508,7 +613,7 @@ test("updates that wait for a dependency are stored", async (t) => {
     const { updates } = session(random, 40);
     const rest = shuffled(updates, random);
     while (rest.length > 0) {
-      const { remote } = open({}, load(rest.splice(0, random(2))));
+      const { remote } = open({ create: true }, load(rest.splice(0, random(2))));
       await remote.saved();
       for (const update of rest.splice(0, 1 + random(8))) admit(remote, update);
       await remote.close();
@@ -541,7 +646,8 @@ test("a refused edit does not hold back other clients", async (t) => {
 
 test("check refuses what could not be stored", async (t) => {
   const { open } = await start(t);
-  const { remote, doc } = open({ batchMs: HOUR_MS });
+  const { remote, doc } = open({ batchMs: HOUR_MS, create: true });
+  await remote.loaded();
   const set = (key: string, value: unknown) =>
     admit(
       remote,
@@ -558,7 +664,7 @@ test("check refuses what could not be stored", async (t) => {
   set("text", new Y.Text("a".repeat(1_200_000)));
   assert.throws(() => set("image", new Uint8Array(800_000)), errors.TooLarge);
   const tab = fork(doc);
-  const history = new Y.UndoManager(tab);
+  const history = new Y.UndoManager(tab.getMap("map"));
   tab.getMap("map").set("image", new Uint8Array(3_000_000));
   history.undo();
   admit(remote, Y.encodeStateAsUpdate(tab));

@@ -71,7 +71,11 @@ async function open(address: string) {
   const db = await connect(address, { tls: process.env.MERGANSER_TLS, ...PATIENCE });
   const keyspace = db.keyspace("docs");
   const doc = new Y.Doc();
-  const remote = new YjsRemote(keyspace, KEY, doc, { batchMs: 0, onError: (error) => assert.fail(error) });
+  const remote = new YjsRemote(keyspace, KEY, doc, {
+    batchMs: 0,
+    create: true,
+    onError: (error) => assert.fail(error),
+  });
   await remote.loaded(PATIENCE);
   return { db, keyspace, doc, remote };
 }
