@@ -116,6 +116,35 @@ test("two tabs merge their edits", { timeout: 5 * TIMEOUT_MS }, async () => {
     await expect(tab.note).toContainText("!");
   }
 
+  // No notice hides another, and an offline reload keeps them all.
+  await ben.offline.check();
+  await ben.page.reload();
+  await expect(ben.page.getByRole("alert")).toContainText(["Draw a goose"]);
+  for (let round = 0, text = "Write the announcement"; round < 5; text = `Ben ${round++}`) {
+    await ben.offline.check();
+    await ada.edit(text, `Ada ${round}`);
+    await ada.isSaved();
+    await ben.edit(text, `Ben ${round}`);
+    await ben.offline.uncheck();
+    await ben.isSaved();
+    await ada.shows("To do", [`Ben ${round}`]);
+  }
+  await expect(ada.page.getByRole("alert")).toContainText([/Ada 4.*Ada 0.*Draw a goose/]);
+
+  // A reload saves the text of an open editor.
+  await ada.button("Ben 4").press("Enter");
+  await ada.page.getByLabel("Card text").fill("Half a tho");
+  await expect(ada.column("Cards").getByRole("status")).toHaveText("Editing");
+  await ada.page.reload();
+  await ben.shows("To do", ["Half a tho"]);
+
+  // A double click deletes one card.
+  await ada.column("To do").getByLabel("Add a card").fill("Keep me");
+  await ada.page.keyboard.press("Enter");
+  await ada.button("Delete Half a tho").dblclick({ delay: 50 });
+  await ada.isSaved();
+  await ben.shows("To do", ["Keep me"]);
+
   // Ben's tab gives up during a long outage. It keeps his edits from before and after that.
   let isDown = true;
   await ben.page.route("**/cards", (route) => (isDown ? route.abort() : route.continue()));

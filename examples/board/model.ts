@@ -21,11 +21,8 @@ export type Version = z.infer<typeof Version>;
 export const Save = z.object({ requestId: z.hex().length(32), board: Board, base: Version });
 export type Save = z.infer<typeof Save>;
 
-/** What the merge with this id in the conflict log discarded. */
-export interface Discard {
-  id: string;
-  messages: string[];
-}
+/** The server lists so many of the conflict log's newest entries. */
+export const DISCARDS_MAX = 100;
 
 export function parseBoard(json: string): Board {
   return Board.parse(JSON.parse(json));

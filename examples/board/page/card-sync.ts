@@ -1,6 +1,6 @@
 // Keeps a tab's copy of the cards in local storage, and syncs it with the store, one request at a time.
 
-import { type Board, type Discard, parseBoard, type Save, type Version } from "../model";
+import { type Board, type Card, findCard, parseBoard, type Save, type Version } from "../model";
 import { FAILURES_MAX } from "./gave-up";
 
 const RETRY_MS = 2000;
@@ -16,11 +16,17 @@ interface Copy {
   sending?: Save;
 }
 
+/** What the merge with this id in the conflict log discarded. */
+interface Discard {
+  id: string;
+  messages: string[];
+  isDismissed?: boolean;
+}
+
 /** The request would fail again. */
 export class Refused extends Error {}
 
 export class CardSync {
-  discards: Discard[] = [];
   error: Error | undefined;
   /** Syncing has stopped until the next `setOnline`. The copy stays, and can be edited. */
   hasGivenUp = false;
@@ -28,6 +34,7 @@ export class CardSync {
 
   readonly #storageKey: string;
   #copy: Copy | null;
+  #discards: Discard[];
   #watch: EventSource | undefined;
   #failures = 0;
   #isOutdated = true;
@@ -37,6 +44,10 @@ export class CardSync {
   constructor(storageKey: string) {
     this.#storageKey = storageKey;
     this.#copy = JSON.parse(localStorage.getItem(storageKey) ?? "null");
+    this.#discards = JSON.parse(localStorage.getItem(`${storageKey}/discards`) ?? "[]");
+    // The tab was closed or reloaded with an open editor.
+    const draft: Card | null = JSON.parse(localStorage.getItem(`${storageKey}/draft`) ?? "null");
+    if (draft) this.finishTyping(draft);
   }
 
   get board(): Board | undefined {
@@ -45,6 +56,19 @@ export class CardSync {
 
   get hasUnsavedEdits(): boolean {
     return Boolean(this.#copy?.isEdited || this.#copy?.sending);
+  }
+
+  get isTyping(): boolean {
+    return this.#isTyping;
+  }
+
+  /** The messages of each discard that the user has not dismissed, newest first. */
+  get discards(): string[][] {
+    return this.#discards.filter(({ isDismissed }) => !isDismissed).map(({ messages }) => messages);
+  }
+
+  dismissDiscards(): void {
+    this.#keepDiscards(this.#discards.map(({ id }) => ({ id, messages: [], isDismissed: true })));
   }
 
   setOnline(isOnline: boolean): void {
@@ -69,9 +93,19 @@ export class CardSync {
   }
 
   /** While a card's text is being edited, the base must stay. With a newer one, the text would replace unseen edits. */
-  setTyping(isTyping: boolean): void {
-    this.#isTyping = isTyping;
-    if (!isTyping) this.#refresh();
+  type(draft: Card): void {
+    localStorage.setItem(`${this.#storageKey}/draft`, JSON.stringify(draft));
+    this.#isTyping = true;
+    this.onChange();
+  }
+
+  finishTyping({ id, text }: Card): void {
+    const card = this.board && findCard(this.board, id);
+    if (card && text && text !== card.text) this.edit((board) => (board[card.column][card.index].text = text));
+    localStorage.removeItem(`${this.#storageKey}/draft`);
+    this.#isTyping = false;
+    this.#refresh();
+    this.onChange();
   }
 
   edit(change: (board: Board) => void): void {
@@ -97,6 +131,12 @@ export class CardSync {
   #keep(copy: Copy | null): void {
     localStorage.setItem(this.#storageKey, JSON.stringify(copy));
     this.#copy = copy;
+    this.onChange();
+  }
+
+  #keepDiscards(discards: Discard[]): void {
+    localStorage.setItem(`${this.#storageKey}/discards`, JSON.stringify(discards));
+    this.#discards = discards;
     this.onChange();
   }
 
@@ -138,14 +178,22 @@ export class CardSync {
 
   async #read(): Promise<void> {
     this.#isOutdated = false;
-    const [base, discards] = await Promise.all([
-      request<Version>(`/cards?context=${encodeURIComponent(this.#copy?.base.context ?? "")}`),
-      request<Discard[]>("/cards/discards"),
-    ]);
+    const base = await request<Version>(`/cards?context=${encodeURIComponent(this.#copy?.base.context ?? "")}`);
+    await this.#readDiscards();
     // An edit that was made meanwhile belongs to the old base. Another read follows it.
     if (this.hasUnsavedEdits || this.#isTyping || !this.#watch) return;
-    this.discards = discards;
     this.#keep({ board: parseBoard(base.value), base });
+  }
+
+  /** A discard stays until the user dismisses it, even if the server no longer lists it. */
+  async #readDiscards(): Promise<void> {
+    const ids = await request<string[]>("/cards/discards");
+    for (const id of ids.toReversed()) {
+      if (this.#discards.some((known) => known.id === id)) continue;
+      const messages = await request<string[]>(`/cards/discards/${encodeURIComponent(id)}`);
+      this.#keepDiscards([{ id, messages }, ...this.#discards]);
+    }
+    this.#keepDiscards(this.#discards.filter(({ id, isDismissed }) => !isDismissed || ids.includes(id)));
   }
 }
 

@@ -1,6 +1,7 @@
 // The section of the cards: its status, its notices and the columns.
 
 import { useLayoutEffect, useState } from "preact/hooks";
+import { DISCARDS_MAX } from "../model";
 import { CardSync, Refused } from "./card-sync";
 import { Columns } from "./columns";
 import { GaveUp } from "./gave-up";
@@ -16,21 +17,18 @@ export function Cards({ user, isOnline }: { user: User; isOnline: boolean }) {
     sync.setOnline(isOnline);
   }, [isOnline]);
 
-  const dismissedKey = `board-dismissed/${user.name}`;
-  const dismissed: string[] = JSON.parse(localStorage.getItem(dismissedKey) ?? "[]");
-  const messages = sync.discards.filter(({ id }) => !dismissed.includes(id)).flatMap(({ messages }) => messages);
-  function dismiss() {
-    localStorage.setItem(dismissedKey, JSON.stringify(sync.discards.map(({ id }) => id)));
-    update();
-  }
-
-  const { board, error, hasGivenUp, hasUnsavedEdits } = sync;
+  const { board, discards, error, hasGivenUp, hasUnsavedEdits } = sync;
   const isConnected = board !== undefined && !error && !hasGivenUp;
   return (
     <section aria-label="Cards">
       <header>
         <h2>Cards</h2>
-        <Status isOnline={isOnline} isConnected={isConnected} hasUnsavedEdits={hasUnsavedEdits} />
+        <Status
+          isOnline={isOnline}
+          isConnected={isConnected}
+          hasUnsavedEdits={hasUnsavedEdits}
+          isTyping={sync.isTyping}
+        />
       </header>
       {board && <Columns board={board} sync={sync} />}
       <p class="hint">Drag a card, or focus it and press the arrow keys. Click it or press Enter to edit.</p>
@@ -41,15 +39,16 @@ export function Cards({ user, isOnline }: { user: User; isOnline: boolean }) {
         </div>
       )}
       {hasGivenUp && <GaveUp onRetry={() => sync.setOnline(true)} />}
-      {messages.length > 0 && (
+      {discards.length > 0 && (
         <div role="alert">
           <div>
             <strong>Discarded because of a concurrent edit</strong>
-            {messages.map((message) => (
+            {discards.flat().map((message) => (
               <p>{message}</p>
             ))}
+            {discards.length >= DISCARDS_MAX && <p>The conflict log may have earlier ones.</p>}
           </div>
-          <button onClick={dismiss}>Dismiss</button>
+          <button onClick={() => sync.dismissDiscards()}>Dismiss</button>
         </div>
       )}
     </section>

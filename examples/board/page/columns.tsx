@@ -24,11 +24,12 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
     input.value = "";
   }
 
-  /** Replaces a card, or deletes it if no replacement is given. */
-  function replace(id: string, ...replacement: Card[]) {
+  function remove(event: MouseEvent, id: string) {
+    // The second click of a double click lands on the card that has moved up.
+    if (event.detail > 1) return;
     sync.edit((board) => {
       const found = findCard(board, id);
-      if (found) board[found.column].splice(found.index, 1, ...replacement);
+      if (found) board[found.column].splice(found.index, 1);
     });
   }
 
@@ -53,16 +54,15 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
     event.preventDefault();
   }
 
-  function startEditing({ id }: Card) {
-    focusId.current = id;
-    setEditedId(id);
-    sync.setTyping(true);
+  function startEditing(card: Card) {
+    focusId.current = card.id;
+    setEditedId(card.id);
+    sync.type(card);
   }
 
-  function finishEditing(card: Card, text: string) {
-    if (text && text !== card.text) replace(card.id, { ...card, text });
+  function finishEditing({ id }: Card, text: string) {
     setEditedId(undefined);
-    sync.setTyping(false);
+    sync.finishTyping({ id, text });
   }
 
   const editor = (card: Card) => (
@@ -72,6 +72,7 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
       defaultValue={card.text}
       maxLength={TEXT_LENGTH_MAX}
       onFocus={(event) => event.currentTarget.select()}
+      onInput={(event) => sync.type({ id: card.id, text: event.currentTarget.value.trim() })}
       onBlur={(event) => finishEditing(card, event.currentTarget.value.trim())}
       onKeyDown={(event) => {
         if (event.isComposing || (event.key !== "Enter" && event.key !== "Escape")) return;
@@ -102,7 +103,7 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
           {card.text}
         </button>
       )}
-      <button class="delete" aria-label={`Delete ${card.text}`} onClick={() => replace(card.id)} />
+      <button class="delete" aria-label={`Delete ${card.text}`} onClick={(event) => remove(event, card.id)} />
     </li>
   );
 

@@ -4,12 +4,14 @@ interface Props {
   isOnline: boolean;
   isConnected: boolean;
   hasUnsavedEdits: boolean;
+  isTyping?: boolean;
 }
 
-export function Status({ isOnline, isConnected, hasUnsavedEdits }: Props) {
+export function Status({ isOnline, isConnected, hasUnsavedEdits, isTyping }: Props) {
   let text = hasUnsavedEdits ? "Saving…" : "Saved";
+  if (isTyping) text = "Editing";
   if (!isConnected) text = "Not connected";
   if (!isOnline) text = "Offline: edits stay in this browser";
-  const isSaved = isOnline && isConnected && !hasUnsavedEdits;
+  const isSaved = isOnline && isConnected && !hasUnsavedEdits && !isTyping;
   return <output class={isSaved ? "saved" : ""}>{text}</output>;
 }

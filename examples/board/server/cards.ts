@@ -3,7 +3,7 @@
 import express, { type NextFunction, type Request, type Response, Router } from "express";
 import { Changed, InvalidContext, InvalidValue, type Keyspace, MerganserError, TooLarge, Uncertain } from "merganser";
 import { type Board, Save, type Version } from "../model";
-import { recentDiscards } from "./discards";
+import { describeDiscard, recentDiscards } from "./discards";
 
 const KEY = "launch";
 const SAVE_BYTES_MAX = 1024 * 1024;
@@ -48,6 +48,10 @@ export function cardRoutes(cards: Keyspace): Router {
 
   routes.get("/discards", async (_request, response) => {
     response.json(await recentDiscards(cards, KEY));
+  });
+
+  routes.get("/discards/:id", async (request, response) => {
+    response.json(await describeDiscard(cards, request.params.id));
   });
 
   // Each server-sent event tells the tab to read again. If the stream ends, the browser reconnects.

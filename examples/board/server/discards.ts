@@ -1,19 +1,19 @@
 // Describes discarded edits from the conflict log. A put's reply would reach only the later writer, and can be lost.
 
 import type { ConflictEntry, Keyspace } from "merganser";
-import { type Board, COLUMNS, type Discard, findCard, parseBoard, TITLES } from "../model";
+import { type Board, COLUMNS, DISCARDS_MAX, findCard, parseBoard, TITLES } from "../model";
 
-const ENTRIES_MAX = 5;
-
-export async function recentDiscards(cards: Keyspace, key: string): Promise<Discard[]> {
-  const discards: Discard[] = [];
+export async function recentDiscards(cards: Keyspace, key: string): Promise<string[]> {
+  const ids: string[] = [];
   for await (const { id } of cards.conflicts.log(key)) {
-    const messages = describe(await cards.conflicts.entry(id));
-    if (messages.length === 0) messages.push("One of two conflicting changes, such as two moves of a card.");
-    discards.push({ id, messages });
-    if (discards.length === ENTRIES_MAX) break;
+    if (ids.push(id) === DISCARDS_MAX) break;
   }
-  return discards;
+  return ids;
+}
+
+export async function describeDiscard(cards: Keyspace, id: string): Promise<string[]> {
+  const messages = describe(await cards.conflicts.entry(id));
+  return messages.length > 0 ? messages : ["One of two conflicting changes, such as two moves of a card."];
 }
 
 /** Lists the changes that one side made to the base, and that the merged board lacks. */
