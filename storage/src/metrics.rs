@@ -99,8 +99,10 @@ counters! {
     ingested_bytes,
     /// The part of those bytes that was in bodies.
     ingested_body_bytes,
-    /// Bytes written to logs.
+    /// Bytes written to logs, without padding.
     log_bytes,
+    /// Bytes that filled the last sector of a log before a sync.
+    log_padding_bytes,
     /// Bodies that were logged as deltas.
     log_deltas,
     /// Syncs of the log.

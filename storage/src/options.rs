@@ -38,6 +38,9 @@ pub struct Options {
     pub memtables_frozen_max: usize,
     /// Log files are pre-allocated to this size.
     pub log_file_bytes: u64,
+    /// Size of a log at which its memtable is frozen even if it is not full. Each sync takes at least one sector
+    /// of the log, so small writes fill a log long before its memtable.
+    pub log_bytes_max: u64,
     /// Maximum number of obsolete log files that are kept for recycling.
     pub log_files_recycled_max: usize,
     /// Size of the ballast file, which reserves space for flushes, opens and removes on a full disk. While
@@ -121,6 +124,7 @@ impl Default for Options {
             memtable_bytes: 64 << 20,
             memtables_frozen_max: 4,
             log_file_bytes: 64 << 20,
+            log_bytes_max: 64 << 20,
             log_files_recycled_max: 1,
             ballast_bytes: 128 << 20,
             sync_interval: Duration::from_millis(10),
@@ -153,7 +157,7 @@ impl Default for Options {
             garbage_percent_idle: 20,
             garbage_percent_quiet: 1,
             idle_polls: 30,
-            manifest_bytes_max: 4 << 20,
+            manifest_bytes_max: 1 << 20,
         }
     }
 }

@@ -404,7 +404,7 @@ fn the_manifest_stays_short_while_the_database_is_open() {
             .map(|(_, len)| len)
             .collect();
         assert_eq!(manifests.len(), 1);
-        assert!(manifests[0] < 16 << 10, "{} bytes after {n} flushes", manifests[0]);
+        assert!(manifests[0] <= 32 << 10, "{} bytes after {n} flushes", manifests[0]);
     }
     let found = contents(&db).unwrap();
     let image = fs.crash_image(1);

@@ -161,13 +161,15 @@ fn each_span_follows_its_own_strategy_and_a_switch_alone_rewrites_nothing() {
 #[test]
 #[ignore = "long: writes and compacts much data"]
 fn compactions_need_much_less_free_space_than_the_data() {
+    // Two logs of 50 synced writes each.
+    const PADDING_BYTES: u64 = 2 * 50 * 3_000;
     for (value_bytes, count) in [(1_000, 3_000), (4_000, 750)] {
-        let mut load = Load::new(&options(), value_bytes);
-        load.fs.set_capacity_bytes(Some(4_600_000));
+        let mut load = Load::new(&Options { manifest_bytes_max: 64 << 10, ..options() }, value_bytes);
+        load.fs.set_capacity_bytes(Some(4_600_000 + PADDING_BYTES));
         load.fill(count);
         (0..2).for_each(|_| _ = load.overwrite(count));
         // A manual compaction takes all runs at once, and needs space for a table of each.
-        load.fs.set_capacity_bytes(Some(4_900_000));
+        load.fs.set_capacity_bytes(Some(4_900_000 + PADDING_BYTES));
         load.db.compact_all().unwrap();
         assert!(load.db.metrics().table_bytes < 3_200_000, "{:?}", load.db.metrics());
         load.check();

@@ -32,10 +32,6 @@ fn build(fs: &SimFs, close: bool) -> Vec<Model> {
             db.flush().unwrap();
         }
     }
-    // The loss of the newest log cannot be detected while the previous one awaits its flush.
-    while db.metrics().memtables_frozen > 0 {
-        db.step();
-    }
     if close {
         db.close().unwrap();
     }

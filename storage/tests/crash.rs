@@ -41,7 +41,6 @@ impl Oracle {
 
 /// Runs a history until it ends or the simulated process is killed.
 fn run(fs: &SimFs, seed: u64, actions: usize) -> Oracle {
-    fs.set_padded_appends(seed % 2 == 1);
     let mut history = History::editing(seed, 12);
     let mut oracle = Oracle { after: vec![Model::default()], durable: 0 };
     let open = |fs| open_with(fs, Options { value_files: !seed.is_multiple_of(3), ..tiny_options() });

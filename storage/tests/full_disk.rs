@@ -39,16 +39,24 @@ fn fill(db: &Db, from: u32) -> Model {
 
 #[test]
 fn removes_on_a_full_disk_free_space_for_values() {
-    for capacity in [60_000, 90_000, 150_000] {
+    // The removes take a sector each, and together several times the ballast, so logs must be freed meanwhile.
+    let options = Options {
+        memtable_bytes: 32 << 10,
+        log_bytes_max: 32 << 10,
+        ballast_bytes: 96 << 10,
+        ..tiny_options()
+    };
+    for capacity in [250_000, 300_000, 400_000] {
         let fs = SimFs::new();
         fs.set_capacity_bytes(Some(capacity));
-        let (db, recovery) = open(&fs).unwrap();
+        let (db, recovery) = open_with(&fs, options.clone()).unwrap();
         assert!(!recovery.full);
         let model = fill(&db, 0);
         assert_eq!(contents(&db).unwrap(), model);
         for key in model.0.keys() {
             db.write(vec![Op::Remove { key: key.clone() }], Durability::Sync)
                 .unwrap_or_else(|error| panic!("capacity {capacity}: {error}"));
+            run_until_idle(&db);
         }
         for _ in 0..20 {
             run_until_idle(&db);
@@ -178,7 +186,6 @@ fn priority_decides_who_may_use_the_reserve() {
         Db::open(Arc::new(fs.clone()), DIR.as_ref(), tiny_options(), Arc::new(Prioritized), Arc::new(NoSink));
     let db = opened.unwrap().0;
     fill(&db, 0);
-    run_until_idle(&db);
     for (free_bytes, expected) in [(20_000, [false, true, true]), (10_000, [false, false, true])] {
         let accepted = ["value", "delete", "essential"].map(|head| {
             let used: u64 = fs.files().iter().map(|(_, bytes)| bytes).sum();

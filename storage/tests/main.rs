@@ -13,6 +13,7 @@ mod faults;
 mod full_disk;
 mod harness;
 mod inspection;
+mod logs;
 mod model;
 mod space;
 mod uncached;

@@ -61,12 +61,15 @@ pub(crate) fn options(config: &config::Storage, background: Background, random: 
     // Replicas receive the same writes. With equal memtables they would all flush at once, and no quorum could
     // avoid the slow ones.
     let memtable_share = random.random_range(0.8..=1.0);
+    let memtable_bytes = (mb(config.memtable_mb) as f64 * memtable_share) as usize;
     Options {
         background,
         on_compaction_thread_start: niceness::lower_thread_priority,
-        memtable_bytes: (mb(config.memtable_mb) as f64 * memtable_share) as usize,
+        memtable_bytes,
         cache_bytes: mb(config.cache_mb),
         log_file_bytes: mb(config.log_file_mb),
+        // The ballast has room for a log of this size.
+        log_bytes_max: memtable_bytes as u64,
         ballast_bytes: mb(config.ballast_mb),
         sync_interval: Duration::from_millis(config.sync_interval_ms),
         open_files_max: descriptors::open_tables_max(),

@@ -24,7 +24,7 @@ use crate::options::{Background, Options};
 use crate::packed::PackedBody;
 use crate::record::{Durability, Op};
 use crate::wal::deltas::{DeltaEncoder, StagedBases};
-use crate::wal::format::{Delta, FrameBuilder};
+use crate::wal::format::{Delta, FrameBuilder, frame_len};
 use crate::wal::writer::LogWriter;
 
 /// Raw bodies up to this size are copied into the log frame's buffer.
@@ -41,7 +41,6 @@ const REBUILT_MEMTABLES_MAX: usize = 64;
 pub(super) struct LogState {
     pub(super) writer: LogWriter,
     pub(super) deltas: DeltaEncoder,
-    pub(super) sequence_next: u64,
     /// When the oldest unsynced `Durability::Interval` write was written. Unused in stepped mode.
     pub(super) unsynced_since: Option<Instant>,
     /// After a failed log rotation, the memtable size at which it is retried. Otherwise 0.
@@ -63,7 +62,7 @@ impl Inner {
                 return;
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                // An error poisons the database, which later commits report.
+                // After an error the sync is still due, or the database is poisoned, which later commits report.
                 let _ = self.sync_log();
             }
         }
@@ -215,19 +214,15 @@ impl Inner {
     }
 
     fn append_and_apply(&self, log: &mut LogState, staged: FrameBuilder, sync: bool) -> Result<(), Error> {
-        let sequence_first = log.sequence_next;
         // An append may also wait for the device, so its time counts towards the sync latency.
         let began = Instant::now();
-        let frame_bytes = log.writer.append(&staged, sequence_first, sync).map_err(|error| match error {
-            // The position did not move: the next group overwrites the half-written frame.
-            Error::NoSpace { .. } => error,
-            other => self.poison(&other),
-        })?;
+        let padded_bytes = log.writer.append(&staged, sync).map_err(|error| self.failed_append(error))?;
+        let frame_bytes = frame_len(staged.payload_len());
+        Counters::add(&self.counters.log_padding_bytes, padded_bytes - frame_bytes);
         if sync {
             self.sync(log, began)?;
         }
         let writes = u64::from(staged.writes);
-        log.sequence_next += writes;
         let memtable = self.read_state().active.clone();
         let ops = staged.into_ops();
         memtable.charge(frame_bytes as usize);
@@ -245,12 +240,22 @@ impl Inner {
         Ok(())
     }
 
-    /// Rotates the log and the memtable if the memtable is full. A failed rotation is tolerated for a while,
+    /// Poisons the database, unless the disk is only full. In that case the log's position has not moved, and the
+    /// next frame overwrites the half-written one.
+    fn failed_append(&self, error: Error) -> Error {
+        if matches!(error, Error::NoSpace { .. }) { error } else { self.poison(&error) }
+    }
+
+    /// Rotates the log and the memtable if either is full. A failed rotation is tolerated for a while,
     /// because the old log can still grow. Failed flushes are tolerated until the limit of frozen memtables
     /// is reached.
     fn maybe_rotate(&self, log: &mut LogState) -> Result<(), Error> {
         let read_state = self.read_state();
-        let held = read_state.active.bytes().max(read_state.active.rebuilt_bytes() / REBUILT_MEMTABLES_MAX);
+        // Each limit is scaled to that of the memtable.
+        let log_share = log.writer.written() as f64 / self.options.log_bytes_max as f64;
+        let held = (read_state.active.bytes())
+            .max(read_state.active.rebuilt_bytes() / REBUILT_MEMTABLES_MAX)
+            .max((log_share * self.options.memtable_bytes as f64) as usize);
         // Scans step over removed keys, and a flush drops them. An early flush must not make writes stall or fail.
         let is_worth_flushing = read_state.active.removed_bytes()
             >= self.options.memtable_bytes / REMOVED_DIVISOR
@@ -292,8 +297,8 @@ impl Inner {
             // Sync first, because the next log's header records this log's length as durable.
             self.sync(log, Instant::now())?;
         }
-        let writer = self.start_log(&log.writer)?;
-        let active = Arc::new(Memtable::new(writer.number(), log.sequence_next));
+        let writer = self.start_log(&mut log.writer)?;
+        let active = Arc::new(Memtable::new(writer.number(), writer.sequence_next()));
         log.writer = writer;
         log.deltas.start_log();
         log.retry_at_bytes = 0;
@@ -314,11 +319,21 @@ impl Inner {
             return Ok(false);
         }
         self.check_poison()?;
-        self.sync(&mut log, Instant::now())?;
-        Ok(true)
+        let began = Instant::now();
+        let mut synced = self.sync(&mut log, began);
+        if matches!(synced, Err(Error::NoSpace { .. })) && self.release_ballast() {
+            synced = self.sync(&mut log, began);
+        }
+        if matches!(synced, Err(Error::NoSpace { .. })) {
+            log.unsynced_since = Some(began);
+        }
+        synced.map(|()| true)
     }
 
+    /// Pads and syncs the log. Fails without poisoning the database if the padding finds no space.
     fn sync(&self, log: &mut LogState, began: Instant) -> Result<(), Error> {
+        let padding_bytes = log.writer.pad().map_err(|error| self.failed_append(error))?;
+        Counters::add(&self.counters.log_padding_bytes, padding_bytes);
         log.writer.sync().map_err(|error| self.poison(&error))?;
         self.counters.synced(began.elapsed());
         Ok(())
@@ -336,8 +351,7 @@ impl Inner {
         let mut log = self.log.lock();
         self.check_poison()?;
         log.sealed = true;
-        let sequence = log.sequence_next;
-        log.writer.append(&FrameBuilder::default(), sequence, true)?;
+        log.writer.append(&FrameBuilder::default(), true)?;
         log.writer.sync().map_err(|error| self.poison(&error))
     }
 
@@ -360,7 +374,7 @@ impl Inner {
         if self.compact_one() {
             return Step::Compacted;
         }
-        // An error poisons the database, which the next call reports.
+        // After an error the sync is still due, or the database is poisoned, which the next call reports.
         if self.sync_log().unwrap_or(false) {
             return Step::Synced;
         }

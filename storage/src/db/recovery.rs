@@ -104,7 +104,7 @@ pub(super) fn open(
 
     let logs = find_logs(fs.as_ref(), dir, &files, levels.log_floor)?;
     check_logs(dir, &files, &logs, &levels, recovery.created)?;
-    let logs = read_all(logs, &mut recovery)?;
+    let logs = read_all(dir, logs, &mut recovery)?;
     if let Some(check) = &options.format_check {
         check.run(dir, &logs, &runs)?;
     }
@@ -155,7 +155,6 @@ pub(super) fn open(
         log: Mutex::new(LogState {
             writer: replayed.writer,
             deltas,
-            sequence_next: replayed.sequence_next,
             unsynced_since: None,
             retry_at_bytes: 0,
             sealed: false,

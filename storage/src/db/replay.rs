@@ -39,14 +39,13 @@ pub(super) struct FoundLog {
 pub(super) struct Replayed {
     pub(super) memtable: Memtable,
     pub(super) writer: LogWriter,
-    pub(super) sequence_next: u64,
 }
 
 /// Reads the live logs, oldest first: the newest restart log, which supersedes all older logs, and those
 /// after it. If there is no restart log, reads all logs from `floor` on.
 ///
 /// A file without a valid header is skipped, because its rotation failed or the power was lost. Each header
-/// names the previous log, so a missing log or a lost header is still detected.
+/// names the previous log, and [`read_all`] checks the newest, so a missing log or a lost header is still detected.
 pub(super) fn find_logs(
     fs: &dyn Fs,
     dir: &Path,
@@ -128,8 +127,9 @@ impl Replay<'_> {
         contents: Vec<(FoundLog, LogContents)>,
         recovery: &mut Recovery,
     ) -> Result<Replayed, Error> {
-        let durable_len = HEADER_BYTES
-            + contents.iter().flat_map(|(_, read)| &read.frames).map(|f| f.header.frame_len()).sum::<u64>();
+        let frames = contents.iter().flat_map(|(_, read)| &read.frames);
+        let durable_len =
+            LogWriter::padded_len(HEADER_BYTES + frames.map(|f| f.header.frame_len()).sum::<u64>());
         let copy = |spare, recovery: &mut Recovery| {
             self.copy(&contents, durable_len, spare, recovery).inspect_err(|_| {
                 // The file does not exist if it was never created or has already been renamed.
@@ -165,14 +165,6 @@ impl Replay<'_> {
         spare: Option<u64>,
         recovery: &mut Recovery,
     ) -> Result<Replayed, Error> {
-        let header = LogHeader {
-            number: self.log_number,
-            salt: log_salt(self.log_number, self.levels.hash_seed),
-            restart: true,
-            previous: contents.last().map_or(0, |(log, _)| log.header.number),
-            previous_len: contents.last().map_or(0, |(_, read)| read.end),
-            durable_len,
-        };
         let (dir, number) = (self.dir, self.log_number);
         let (temporary, path) = (names::log_temporary(dir, number), names::log(dir, number));
         let file = match spare.map(|spare| names::log(dir, spare)) {
@@ -187,31 +179,38 @@ impl Replay<'_> {
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {}
             allocated => allocated.map_err(|e| Error::io("allocate", &temporary, e))?,
         }
-        let mut writer = LogWriter::unsynced(file, &path, &header)?;
+        let header = LogHeader {
+            number,
+            salt: log_salt(number, self.levels.hash_seed),
+            restart: true,
+            previous: contents.last().map_or(0, |(log, _)| log.header.number),
+            previous_len: contents.last().map_or(0, |(_, read)| read.end),
+            durable_len,
+            file_len: file.len().map_err(|e| Error::io("measure", &temporary, e))?,
+        };
         let memtable = Memtable::new(number, self.levels.sequence_flushed + 1);
-        let mut sequence_next = memtable.sequence_first;
+        let mut writer = LogWriter::unsynced(file, &path, &header, memtable.sequence_first)?;
         for (log, read) in contents {
             // The copied deltas keep their bases, because a key's first body in each log is whole.
             let mut deltas = DeltaDecoder::default();
             for frame in &read.frames {
-                let sequence = frame.header.sequence_first;
-                if sequence < sequence_next {
+                if frame.header.sequence_first < writer.sequence_next() {
                     return Err(Error::corruption(
                         &log.path,
                         frame.offset,
                         "frame sequence number goes backwards",
                     ));
                 }
-                sequence_next = sequence + u64::from(frame.header.writes);
-                writer.append_payload(&frame.payload, frame.header.writes, sequence)?;
+                writer.copy(frame)?;
                 self.apply(frame, &log.path, &mut deltas, &memtable, recovery)?;
             }
         }
+        writer.pad()?;
         assert_eq!(writer.written(), durable_len, "frames keep their length when copied");
         writer.sync().map_err(|error| Error::Poisoned { cause: error.to_string() })?;
         self.fs.rename(&temporary, &path).map_err(|e| Error::io("rename", &temporary, e))?;
         self.fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))?;
-        Ok(Replayed { memtable, writer, sequence_next })
+        Ok(Replayed { memtable, writer })
     }
 
     fn apply(
@@ -235,9 +234,10 @@ impl Replay<'_> {
     }
 }
 
-/// Reads the frames of all logs. A log that has a successor must be intact up to the length that the
+/// Reads the frames of all logs, without their padding. A log that has a successor must be intact up to the length that the
 /// successor recorded.
 pub(super) fn read_all(
+    dir: &Path,
     logs: Vec<FoundLog>,
     recovery: &mut Recovery,
 ) -> Result<Vec<(FoundLog, LogContents)>, Error> {
@@ -245,13 +245,34 @@ pub(super) fn read_all(
         (0..logs.len()).map(|at| logs.get(at + 1).map(|next| next.header.previous_len)).collect();
     let mut contents = Vec::new();
     for (log, sealed_len) in logs.into_iter().zip(sealed_lens) {
-        let read = read_frames(&log.bytes, &log.header, &log.path, sealed_len)?;
+        let mut read = read_frames(&log.bytes, &log.header, &log.path, sealed_len)?;
+        read.frames.iter_mut().try_for_each(|frame| frame.remove_padding(&log.path))?;
+        read.frames.retain(|frame| frame.header.writes > 0);
         recovery.logs_replayed += 1;
         recovery.replayed_bytes += read.end - HEADER_BYTES;
         recovery.dropped_tail_bytes += read.dropped_tail_bytes;
         contents.push((log, read));
     }
+    check_newest(dir, &contents)?;
     Ok(contents)
+}
+
+/// Checks that the newest log that was found is the newest that was used, and that its file is whole.
+fn check_newest(dir: &Path, logs: &[(FoundLog, LogContents)]) -> Result<(), Error> {
+    let Some(((newest, read), older)) = logs.split_last() else { return Ok(()) };
+    if let Some(next) = read.next {
+        let what =
+            format!("log is missing or uninitialized, but log {} continues in it", newest.header.number);
+        return Err(Error::corruption(&names::log(dir, next), 0, what));
+    }
+    // Until a log is linked, its length may not be durable, and it has no writes.
+    let is_used = older.last().is_none_or(|(_, previous)| previous.next.is_some());
+    let len = newest.bytes.len() as u64;
+    if is_used && len < newest.header.file_len {
+        let what = format!("log is truncated: it had at least {} bytes", newest.header.file_len);
+        return Err(Error::corruption(&newest.path, len, what));
+    }
+    Ok(())
 }
 
 /// Returns the checksum salt of a log. It distinguishes this log's frames from those of other logs, even
@@ -261,15 +282,17 @@ fn log_salt(number: u64, hash_seed: u64) -> u64 {
 }
 
 impl Inner {
-    /// Creates the next log. Its header and name are durable before any frame is written.
+    /// Creates the next log after a synced one. Its header and name are durable before the previous log links to
+    /// it, and that link is durable before any frame is written.
     ///
-    /// Running out of space before the header is complete deletes the file and is an ordinary error. A later
-    /// failure poisons the database, because the half-created log could record a length of its predecessor
-    /// that soon becomes outdated.
-    pub(super) fn start_log(&self, previous: &LogWriter) -> Result<LogWriter, Error> {
+    /// Running out of space deletes the file and is an ordinary error. Any other failure from the header on
+    /// poisons the database, because the half-created log could record a length of its predecessor that soon
+    /// becomes outdated.
+    pub(super) fn start_log(&self, previous: &mut LogWriter) -> Result<LogWriter, Error> {
         let number = self.files.new_number();
         let path = names::log(&self.dir, number);
         let file = self.log_file(&path)?;
+        let file_len = file.len().map_err(|e| Error::io("measure", &path, e));
         let header = LogHeader {
             number,
             salt: log_salt(number, self.hash_seed),
@@ -277,18 +300,23 @@ impl Inner {
             previous: previous.number(),
             previous_len: previous.written(),
             durable_len: HEADER_BYTES,
+            file_len: file_len.inspect_err(|_| self.files.discard(&path))?,
         };
-        let mut started = LogWriter::unsynced(file, &path, &header).map_err(|error| match error {
-            // A partial write can leave a valid header, since most of it is padding. If a crash brought the file
-            // back, recovery would cut off the previous log at its current length.
+        let abandon = |error| match error {
+            // Even a partial write can leave a valid header, since most of it is padding. If a crash brought the
+            // file back, recovery would cut off the previous log at its current length.
             Error::NoSpace { .. } => match self.fs.unlink(&path).and_then(|()| self.fs.sync_dir(&self.dir)) {
                 Ok(()) => error,
                 Err(cause) => self.poison(&Error::io("remove", &path, cause)),
             },
             other => self.poison(&other),
-        })?;
+        };
+        let mut started =
+            LogWriter::unsynced(file, &path, &header, previous.sequence_next()).map_err(abandon)?;
         started.sync().map_err(|error| self.poison(&error))?;
         self.fs.sync_dir(&self.dir).map_err(|e| self.poison(&Error::failed_sync(&self.dir, e)))?;
+        previous.link(number).map_err(abandon)?;
+        previous.sync().map_err(|error| self.poison(&error))?;
         Ok(started)
     }
 

@@ -11,6 +11,10 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
+/// The unit in which a device writes. A power loss can garble the whole of a sector that is being written, so a
+/// sector is never written again while its synced bytes are needed.
+pub(crate) const SECTOR_BYTES: u64 = 4096;
+
 /// Held while a directory is locked; dropping it releases the lock.
 pub trait Lock: Send + Sync {}
 
@@ -49,9 +53,10 @@ pub trait File: Send + Sync {
     fn try_read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>>;
     /// Writes all slices one after the other. On an error any part may have been written.
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
-    /// Like `write_at`, for an append to a log that is about to be synced. The caller must never write before
-    /// `offset` again. Bytes after the slices may be zeroed, which may extend the file.
-    fn append_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
+    /// Like `write_at`, for an append to a log that is about to be synced. It may bypass the page cache.
+    fn append_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.write_at(slices, offset)
+    }
     /// Makes the file's bytes and length durable. After an error nothing may be assumed.
     fn sync_data(&self) -> io::Result<()>;
     /// Preallocates disk space and extends the length to at least `len`. New bytes read as zeros.

@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::direct::BLOCK_BYTES;
 use super::{File, Fs, Lock};
 
 #[path = "sim_disk.rs"]
@@ -48,8 +47,8 @@ impl SimFs {
     }
 
     /// Simulates a power loss. The seed decides which unsynced data survives: none, a prefix, an arbitrary
-    /// subset of 4 KiB sectors, all except one torn sector, or all. Invalidates existing handles and locks,
-    /// and clears the faults.
+    /// subset of 4 KiB sectors, all except one torn sector, or all. A torn sector may be garbled whole, including
+    /// bytes that were synced earlier. Invalidates existing handles and locks, and clears the faults.
     pub fn crash(&self, seed: u64) {
         self.disk.lock().crash(seed);
     }
@@ -97,11 +96,6 @@ impl SimFs {
     /// Limits the total size of all files. Growing beyond it fails with `StorageFull`.
     pub fn set_capacity_bytes(&self, capacity: Option<u64>) {
         self.disk.lock().capacity_bytes = capacity;
-    }
-
-    /// Sets whether an append pads its last block with zeros, as direct I/O does.
-    pub fn set_padded_appends(&self, pads_appends: bool) {
-        self.disk.lock().pads_appends = pads_appends;
     }
 
     /// Makes one in `one_in` non-blocking reads miss the page cache. 0 disables this.
@@ -281,15 +275,6 @@ impl File for SimFile {
             return Err(error);
         }
         disk.write(self.inode, bytes, offset)
-    }
-
-    fn append_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        if !self.disk.lock().pads_appends {
-            return self.write_at(slices, offset);
-        }
-        let end = offset as usize + slices.iter().map(|slice| slice.len()).sum::<usize>();
-        let zeros = &[0; BLOCK_BYTES][..end.next_multiple_of(BLOCK_BYTES) - end];
-        self.write_at(&[slices, &[IoSlice::new(zeros)]].concat(), offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {

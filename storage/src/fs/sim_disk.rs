@@ -8,10 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::Names;
+use crate::fs::SECTOR_BYTES;
 
-/// The unit in which the device writes.
-const SECTOR_BYTES: u64 = 4096;
-/// The unit that is written atomically, even during a power loss.
+/// The unit in which a torn sector that is not garbled mixes old and new bytes.
 const ATOM_BYTES: u64 = 512;
 
 /// The kinds of I/O that a fault can target.
@@ -152,7 +151,6 @@ pub(super) struct Disk {
     pub(super) kill_at: Option<u64>,
     pub(super) capacity_bytes: Option<u64>,
     pub(super) cold_one_in: u64,
-    pub(super) pads_appends: bool,
     cold_count: u64,
     pub(super) ops: u64,
     pub(super) syncs: u64,
@@ -376,6 +374,7 @@ impl Inode {
 
     fn keep_all_but_torn(&mut self, pending: &[(u64, Vec<u8>)], rng: &mut SeededRng) {
         let torn = rng.below(pending.len().max(1) as u64) as usize;
+        let mut torn_sector = None;
         for (index, (offset, bytes)) in pending.iter().enumerate() {
             if index != torn {
                 self.durable.write(bytes, *offset);
@@ -387,6 +386,14 @@ impl Inode {
                     self.durable.write(piece, at);
                 }
             }
+            torn_sector = Some(sector.min((offset + bytes.len() as u64 - 1) / SECTOR_BYTES));
+        }
+        // A generator of its own keeps the noise from deciding what happens to the other files.
+        let mut noise = SeededRng(!rng.0);
+        if let Some(sector) = torn_sector.filter(|_| noise.below(2) == 0) {
+            let start = sector * SECTOR_BYTES;
+            let len = self.live.len.saturating_sub(start).min(SECTOR_BYTES);
+            self.durable.write(&(0..len).map(|_| noise.next() as u8).collect::<Vec<u8>>(), start);
         }
     }
 }
@@ -420,5 +427,27 @@ impl SeededRng {
 
     fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound.max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_power_loss_can_garble_synced_bytes_only_in_a_sector_that_is_being_written() {
+        let sector = SECTOR_BYTES as usize;
+        let mut disk = Disk::default();
+        disk.install(Path::new("file"), &vec![7; 3 * sector]);
+        let inode = disk.names[Path::new("file")];
+        disk.write(inode, vec![8; 100], 2 * SECTOR_BYTES - 100).expect("there is space");
+        let is_garbled = |seed: &u64| {
+            let (mut image, mut bytes) = (disk.clone(), vec![0; 3 * sector]);
+            image.crash(*seed);
+            image.inodes[&inode].live.read(&mut bytes, 0);
+            assert!(bytes[..sector].iter().chain(&bytes[2 * sector..]).all(|byte| *byte == 7));
+            bytes[sector..2 * sector - 100].iter().any(|byte| *byte != 7)
+        };
+        assert!((0..100).filter(is_garbled).count() >= 5);
     }
 }

@@ -191,9 +191,13 @@ pub fn manifest(fs: &dyn Fs, path: &Path) -> Result<ManifestReport, Error> {
             continue;
         };
         match edit::decode(&payload) {
-            Some(changes) => {
+            Some(mut changes) => {
                 if let Err(what) = levels.apply(&changes) {
                     report.damage.push(damage(path, offset, what));
+                }
+                // Leave out the padding.
+                while matches!(changes.last(), Some(Change::HashSeed(_))) {
+                    changes.pop();
                 }
                 report
                     .edits

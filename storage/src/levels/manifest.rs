@@ -4,6 +4,9 @@
 //! Each edit is synced before the next is written. An invalid edit that is followed by valid ones is
 //! therefore corruption, and an invalid last edit is treated as a torn tail. If that edit was in fact
 //! corrupted, the open finds a log or table missing and reports it.
+//!
+//! Each edit ends at a sector boundary, so that a torn edit cannot take earlier ones with it. Its padding repeats
+//! the hash seed, which changes nothing.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -15,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::Levels;
 use super::edit::{self, Change};
 use crate::error::Error;
-use crate::fs::{File, Fs, read_exact_at};
+use crate::fs::{File, Fs, SECTOR_BYTES, read_exact_at};
 use crate::names;
 
 pub(crate) const MAGIC: [u8; 8] = *b"MRGN-MAN";
@@ -60,6 +63,10 @@ fn frame(payload: &[u8], number: u64, offset: u64) -> Vec<u8> {
     out
 }
 
+fn frame_end(offset: u64, payload_len: usize) -> u64 {
+    (offset + (FRAME_HEADER_BYTES + payload_len) as u64).next_multiple_of(ALIGNMENT)
+}
+
 /// Returns the payload of the valid frame at `offset`, if there is one, and the offset of the next frame.
 pub(crate) fn frame_at(bytes: &Bytes, number: u64, offset: u64) -> Option<(Bytes, u64)> {
     let here = bytes.get(offset as usize..)?;
@@ -72,7 +79,7 @@ pub(crate) fn frame_at(bytes: &Bytes, number: u64, offset: u64) -> Option<(Bytes
     if xxh3_64_with_seed(payload, number ^ offset).to_le_bytes() != head[8..] {
         return None;
     }
-    let next = (offset + (FRAME_HEADER_BYTES + len) as u64).next_multiple_of(ALIGNMENT);
+    let next = frame_end(offset, len);
     // Require the padding too, because a write that was truncated anywhere was reported as failed.
     (next <= bytes.len() as u64).then(|| (bytes.slice_ref(payload), next))
 }
@@ -95,7 +102,7 @@ pub(crate) fn later_frame(bytes: &Bytes, number: u64, after: u64) -> Option<u64>
     offsets.find(|at| frame_at(bytes, number, *at).is_some())
 }
 
-/// Appends edits. The file grows by some hundred bytes for each flush, and is replaced by a snapshot at the next open or
+/// Appends edits. The file grows by a sector or two for each flush, and is replaced by a snapshot at the next open or
 /// once it is [long](ManifestWriter::is_long).
 pub(crate) struct ManifestWriter {
     file: Arc<dyn File>,
@@ -104,6 +111,8 @@ pub(crate) struct ManifestWriter {
     version: u32,
     written: u64,
     snapshot_bytes: u64,
+    /// The encoded change that is repeated to pad an edit.
+    filler: Vec<u8>,
 }
 
 impl ManifestWriter {
@@ -136,8 +145,9 @@ impl ManifestWriter {
         let file = fs.create(&path).map_err(|e| Error::io("create", &path, e))?;
         file.write_at(&[IoSlice::new(&header(version, number))], 0)
             .map_err(|e| Error::io("write", &path, e))?;
+        let filler = edit::encode(&[Change::HashSeed(levels.hash_seed)]);
         let mut writer =
-            ManifestWriter { file, path, number, version, written: HEADER_BYTES, snapshot_bytes: 0 };
+            ManifestWriter { file, path, number, version, written: HEADER_BYTES, snapshot_bytes: 0, filler };
         writer.append(&levels.snapshot())?;
         writer.snapshot_bytes = writer.written;
         fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))?;
@@ -162,7 +172,11 @@ impl ManifestWriter {
     /// Appends an edit and syncs it. If the disk is full, nothing has changed, and the next edit overwrites
     /// the partial one. After any other error, it is unknown whether the edit is durable.
     pub(crate) fn append(&mut self, changes: &[Change]) -> Result<(), Error> {
-        let payload = edit::encode(changes);
+        let mut payload = edit::encode(changes);
+        // The filler's ten bytes can step over one sector boundary, but not over two in a row.
+        while !frame_end(self.written, payload.len()).is_multiple_of(SECTOR_BYTES) {
+            payload.extend_from_slice(&self.filler);
+        }
         assert!(payload.len() <= EDIT_BYTES_MAX, "an edit names a bounded number of tables");
         let frame = frame(&payload, self.number, self.written);
         let written = self.file.write_at(&[IoSlice::new(&frame)], self.written);

@@ -6,18 +6,22 @@
 //!   below that offset is corruption.
 //! - Checksums are seeded with the log's salt, and those of frame headers also with their offset. Neither a
 //!   recycled file's old frames nor a value that contains a log can pass for a frame.
+//!
+//! A frame that is synced ends at a sector boundary, so that no later write can tear it. Its padding consists of
+//! writes without operations, each of which is one zero byte.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use crate::encoding::{Reader, put_slice, put_varint};
 use crate::fragment::{Body, Fragment, Kind, Value};
+use crate::fs::SECTOR_BYTES;
 use crate::limits::BODY_BYTES_MAX;
 
 pub(crate) const MAGIC: [u8; 8] = *b"MRGN-LOG";
 pub(crate) const VERSION: u32 = 1;
 /// The header has a sector of its own: no later write touches it.
-pub(crate) const HEADER_BYTES: u64 = 4096;
+pub(crate) const HEADER_BYTES: u64 = SECTOR_BYTES;
 const HEADER_USED_BYTES: usize = 72;
 pub(crate) const FRAME_MAGIC: u32 = 0x4d52_4746;
 pub(crate) const FRAME_HEADER_BYTES: usize = 48;
@@ -25,6 +29,9 @@ pub(crate) const FRAME_HEADER_BYTES: usize = 48;
 pub(crate) const ALIGNMENT: u64 = 8;
 /// Maximum size of a frame's payload. Larger writes are rejected on submission.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 512 << 20;
+
+const LINK_MAGIC: [u8; 8] = *b"MRGN-NXT";
+const LINK_BYTES: usize = 24;
 
 const FLAG_RESTART: u32 = 1;
 const ZSTD_BIT: u8 = 0x10;
@@ -46,6 +53,8 @@ pub(crate) struct LogHeader {
     pub(crate) previous_len: u64,
     /// Bytes of this log that were durable before it got its final name.
     pub(crate) durable_len: u64,
+    /// The length of the file when this log began, or 0 if it is unknown. A log's file never shrinks.
+    pub(crate) file_len: u64,
 }
 
 /// Why a header cannot be used.
@@ -64,7 +73,9 @@ impl LogHeader {
         out.extend_from_slice(&VERSION.to_le_bytes());
         let flags = if self.restart { FLAG_RESTART } else { 0 };
         out.extend_from_slice(&flags.to_le_bytes());
-        for field in [self.number, self.salt, self.previous, self.previous_len, self.durable_len, 0] {
+        for field in
+            [self.number, self.salt, self.previous, self.previous_len, self.durable_len, self.file_len]
+        {
             out.extend_from_slice(&field.to_le_bytes());
         }
         let checksum = xxh3_64_with_seed(&out, 0);
@@ -98,8 +109,26 @@ impl LogHeader {
             previous: u64s(),
             previous_len: u64s(),
             durable_len: u64s(),
+            file_len: u64s(),
         })
     }
+}
+
+/// Encodes the link that follows the last frame of a log, and names the next log.
+pub(crate) fn encode_link(next: u64, salt: u64, offset: u64) -> [u8; LINK_BYTES] {
+    let mut out = [0; LINK_BYTES];
+    out[..8].copy_from_slice(&LINK_MAGIC);
+    out[8..16].copy_from_slice(&next.to_le_bytes());
+    let checksum = xxh3_64_with_seed(&out[..16], salt ^ offset);
+    out[16..].copy_from_slice(&checksum.to_le_bytes());
+    out
+}
+
+/// Returns the number of the next log, if `log` has a valid link at `offset`.
+pub(crate) fn link_at(log: &[u8], salt: u64, offset: u64) -> Option<u64> {
+    let link = log.get(offset as usize..)?.get(..LINK_BYTES)?;
+    let next = Reader::new(&link[8..]).u64()?;
+    (link == encode_link(next, salt, offset)).then_some(next)
 }
 
 /// The header that precedes each frame's payload.
@@ -150,8 +179,13 @@ impl FrameHeader {
 
     /// Returns the frame's length, including its header and padding.
     pub(crate) fn frame_len(&self) -> u64 {
-        (FRAME_HEADER_BYTES as u64 + u64::from(self.payload_len)).next_multiple_of(ALIGNMENT)
+        frame_len(self.payload_len as usize)
     }
+}
+
+/// Returns the length of a frame with a payload of this length.
+pub(crate) fn frame_len(payload_len: usize) -> u64 {
+    ((FRAME_HEADER_BYTES + payload_len) as u64).next_multiple_of(ALIGNMENT)
 }
 
 /// Checks the magic and the log number, which is cheaper than verifying the checksum.
@@ -292,17 +326,20 @@ impl FrameBuilder {
     }
 }
 
-/// Decodes a frame's payload into operations that share its bytes. Returns `None` if it is malformed.
+/// Decodes a frame's payload into operations that share its bytes, and leaves out the empty writes that pad it.
+/// Returns `None` if it is malformed.
 pub(crate) fn decode_payload(payload: &Bytes, writes: u32) -> Option<Vec<Vec<LoggedOp>>> {
     let mut reader = Reader::new(payload);
     let mut out = Vec::new();
-    for _ in 0..writes {
+    // Once only one byte is left for each write, they must all be empty.
+    while reader.remaining() > writes as usize - out.len() && out.len() < writes as usize {
         // An operation takes at least two bytes.
         let count = reader.len_up_to(reader.remaining() / 2)?;
         let ops = (0..count).map(|_| decode_op(payload, &mut reader)).collect::<Option<Vec<_>>>()?;
         out.push(ops);
     }
-    (reader.remaining() == 0).then_some(out)
+    let padding = &payload[reader.position()..];
+    (padding.len() == writes as usize - out.len() && padding.iter().all(|byte| *byte == 0)).then_some(out)
 }
 
 fn decode_op(payload: &Bytes, reader: &mut Reader<'_>) -> Option<LoggedOp> {
@@ -338,7 +375,15 @@ mod tests {
     use crate::wal::deltas::DeltaDecoder;
 
     fn header() -> LogHeader {
-        LogHeader { number: 7, salt: 9, restart: true, previous: 6, previous_len: 8192, durable_len: 4096 }
+        LogHeader {
+            number: 7,
+            salt: 9,
+            restart: true,
+            previous: 6,
+            previous_len: 8192,
+            durable_len: 4096,
+            file_len: 65_536,
+        }
     }
 
     #[test]
@@ -369,6 +414,13 @@ mod tests {
     }
 
     #[test]
+    fn a_link_counts_only_in_its_own_log_and_place() {
+        let log = [encode_link(8, 9, 0); 2].concat();
+        assert_eq!(link_at(&log, 9, 0), Some(8));
+        assert_eq!([link_at(&log, 7, 0), link_at(&log, 9, 24), link_at(&log[..23], 9, 0)], [None; 3]);
+    }
+
+    #[test]
     fn staged_operations_decode_to_what_they_were() {
         let mut staged = FrameBuilder::default();
         staged.begin_write(3);
@@ -389,7 +441,7 @@ mod tests {
             (key.clone(), part.kind, part.head.clone(), body.stored.clone(), body.raw_len, body.zstd)
         };
         let decoded = decode_payload(&payload, 2).expect("it was just staged");
-        assert_eq!((decoded.len(), decoded[0].len(), decoded[1].len()), (2, 3, 0));
+        assert_eq!((decoded.len(), decoded[0].len()), (1, 3), "the empty write counts as padding");
         let whole = |op| DeltaDecoder::default().decode(op, "log".as_ref(), 0).expect("it is no delta");
         let decoded: Vec<_> = decoded.into_iter().flatten().map(whole).collect();
         let staged_ops: Vec<_> = staged.into_ops().collect();

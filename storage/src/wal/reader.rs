@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::format::{
     ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, HEADER_BYTES, LogHeader, LoggedOp, PAYLOAD_BYTES_MAX,
-    decode_payload, looks_like_frame, payload_checksum,
+    decode_payload, link_at, looks_like_frame, payload_checksum,
 };
 use crate::error::Error;
 
@@ -23,6 +23,15 @@ impl Frame {
         decode_payload(&self.payload, self.header.writes)
             .ok_or_else(|| Error::unknown_format(path, self.offset, "the frame"))
     }
+
+    /// Removes the empty writes that pad the frame. The header's checksum no longer applies.
+    pub(crate) fn remove_padding(&mut self, path: &Path) -> Result<(), Error> {
+        let padding = self.header.writes - self.writes(path)?.len() as u32;
+        self.header.writes -= padding;
+        self.header.payload_len -= padding;
+        self.payload.truncate(self.header.payload_len as usize);
+        Ok(())
+    }
 }
 
 /// The valid part of a log.
@@ -30,6 +39,8 @@ pub(crate) struct LogContents {
     pub(crate) frames: Vec<Frame>,
     /// The offset at which the valid frames end.
     pub(crate) end: u64,
+    /// The log that the link at `end` names, if there is one.
+    pub(crate) next: Option<u64>,
     /// Bytes after `end` that belong to writes that were never durable.
     pub(crate) dropped_tail_bytes: u64,
 }
@@ -66,7 +77,7 @@ pub(crate) fn read_frames(
     }
     let dropped_tail_bytes =
         if sealed_len.is_some() { 0 } else { tail_end.min(bytes.len() as u64).saturating_sub(offset) };
-    Ok(LogContents { frames, end: offset, dropped_tail_bytes })
+    Ok(LogContents { frames, end: offset, next: link_at(bytes, header.salt, offset), dropped_tail_bytes })
 }
 
 /// Returns the frame at `offset` if its header and payload are valid.

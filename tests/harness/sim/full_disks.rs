@@ -8,8 +8,8 @@ use super::world::{Due, World};
 use merganser_core::base::id::NodeId;
 use std::collections::BTreeSet;
 
-/// The size of the ballast, which has room for the metadata changes of a few seconds.
-pub(super) const BALLAST_BYTES: u64 = 512 << 10;
+/// The size of the ballast, which has room for the metadata changes of a few seconds, at a sector for each sync.
+pub(super) const BALLAST_BYTES: u64 = 8 << 20;
 /// The share of the operator's steps at which disks become full.
 const FILL_PERMILLE: u64 = 15;
 /// The shortest and the longest time for which they stay full.
