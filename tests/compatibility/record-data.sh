@@ -65,10 +65,10 @@ save_directories() {
         cp $node.toml fixture/
         cp $node/CURRENT $node/MANIFEST-* $node/*.sst fixture/$node/
         find $node -maxdepth 1 -name "*.val" -exec cp {} fixture/$node/ \;
-        # Spare logs are left out, and so is most of the preallocated end of the others.
+        # Spare logs are left out.
         floor=$("$program" --json inspect manifest $node | grep -o '"log_floor": *[0-9]*' | grep -o '[0-9]*$')
         for log in "$node"/*.wal; do
-            if ((10#$(basename "$log" .wal) >= floor)); then perl -0777 -pe 's/\0+\z/"\0" x 4096/e' "$log" >"fixture/$log"; fi
+            if ((10#$(basename "$log" .wal) >= floor)); then cp "$log" "fixture/$log"; fi
         done
         [ ! -e $node/OWNER ] || cp $node/OWNER fixture/$node/
     done
