@@ -1,6 +1,7 @@
 //! Checks that the data of every release opens, and that the examples of the last release still work.
 //! `docs/compatibility.md` states the promises.
 
+mod attempts;
 mod data;
 mod dev;
 mod documents;

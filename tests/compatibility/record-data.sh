@@ -8,6 +8,7 @@
 #   data.tar.gz          every policy, stopped with undelivered hints and unequal catalogs
 #   datacenters.tar.gz   two datacenters with ancestors, value files and a conflict log, and two backups of them
 #   documents.tar.gz     diverged documents, atomic keys, Yjs, remembered request ids, a change feed and a backup
+#   attempts.tar.gz      abandoned attempts, siblings that wait, logged merges, and two backups in parts. It needs curl.
 set -euo pipefail
 
 program=$(realpath "$1")
@@ -369,3 +370,73 @@ for key in "${keys[@]}"; do
 done
 stop TERM a b c
 pack documents.tar.gz
+
+# Releases before 0.1.4 did not cancel abandoned attempts.
+if [[ $version == 0.1.[0-3] ]]; then exit 0; fi
+mkdir -p ../attempts/fixture
+cd ../attempts
+configure
+start a b c
+patiently create plain siblings
+create latest lww
+create documents json-merge
+create texts text-merge
+create counters pn-counter
+create sets or-set
+for keyspace in documents texts counters sets; do patiently is_ready $keyspace; done
+back_up() { for part in 0 1; do at a backup create fixture/backup --job "$1" --part $part/2; done; }
+# Sends a request for a key to a node: http NODE METHOD KEYSPACE KEY QUERY CURL_OPTION...
+http() { curl -fsS -X "$2" "http://127.0.0.1:${ports[$1]}/v1/keyspaces/$3/keys/$4?$5" "${@:6}"; }
+
+for number in $(seq 20); do at a put plain "$number" "first $number" --blind --write ALL; done
+for key in once deleted waiting; do at a put documents $key '{"items":[]}' --blind --write ALL; done
+at a put texts once $'one\n' --blind --write ALL
+back_up first
+for number in $(seq 5); do at a put plain "$number" "second $number" --read-first --write ALL; done
+at a del plain 20 --read-first --write ALL
+at a apply counters once +10 --write ALL
+for key in logged logged-deleted; do
+    at a put documents $key '{"price":1}' --blind --write ALL
+    at a get documents $key --read ALL --context-file context
+    cp context other-context
+    at a put documents $key '{"price":5}' --context-file context --write ALL
+    at a put documents $key '{"price":7}' --context-file other-context --write ALL
+done
+at a del documents logged-deleted --read-first --write ALL
+back_up second
+at a get documents waiting --read ALL --context-file editor
+text_context=$(http a GET texts once read=all -o /dev/null -w '%header{merganser-context}')
+for node in a b c; do at $node node flush; done
+
+# Sends the same writes each time: attempts NODE QUERY
+attempts() {
+    local key patch=(-H 'Content-Type: application/json-patch+json' -d '[{"op":"add","path":"/items/-","value":"tea"}]')
+    for key in once deleted; do
+        patiently http "$1" PUT plain $key "blind&$2" -H "Idempotency-Key: $key" -d attempt
+        patiently http "$1" PUT latest $key "blind&$2" -H "Idempotency-Key: $key" -d attempt
+        patiently http "$1" PATCH documents $key "$2" -H "Idempotency-Key: $key" "${patch[@]}"
+        patiently http "$1" POST counters $key/apply "$2" -H "Idempotency-Key: $key" -d +1
+        patiently http "$1" POST sets $key/apply "$2" -H "Idempotency-Key: $key" -d '{"add":"tea"}'
+    done
+    patiently http "$1" PUT texts once "$2" -H 'Idempotency-Key: once' -H "Merganser-Context: $text_context" \
+        --data-binary $'one\ntwo\n'
+}
+# The first attempts reach only c, and their retries only a and b. An editor changes sides too.
+stop TERM a b
+began=$SECONDS
+attempts c write=one
+patiently at c patch documents waiting '{"c":1}' --write ONE
+patiently at c put documents waiting '{"items":["milk"]}' --context-file editor --write ONE
+stop KILL c
+start a b
+for keyspace in documents texts; do patiently at a get $keyspace once; done
+attempts a "retry_of_ms_ago=$(((SECONDS - began + 1) * 1000))"
+for keyspace in plain latest documents counters sets; do at a del $keyspace deleted --read-first; done
+at a patch documents once '{"a":1}'
+at a patch documents waiting '{"a":1}'
+at a put documents waiting '{"items":["milk","rye"]}' --context-file editor
+at a --json get documents waiting --siblings >fixture/waiting-siblings || true
+stop TERM a b
+save_directories
+save_clock
+pack attempts.tar.gz
