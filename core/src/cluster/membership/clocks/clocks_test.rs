@@ -157,16 +157,22 @@ fn no_restore_window_counts_from_a_slow_clock() {
 }
 
 #[test]
-fn two_members_count_a_ttl_by_the_slower_clock() {
-    let mut cluster = Cluster::new(2);
-    cluster.keyspace_with("k", Settings { n: 2, r: 2, w: 2, ..Settings::new(Policy::Siblings) });
-    cluster.ahead_ms[0] = HOUR_MS;
-    cluster.run_for(2_000);
-    assert!(matches!(cluster.request(0, Level::All, put("v", Some(10_000), 1)), Outcome::Wrote(_)));
-    for (after_ms, expected) in [(9_000, &["v"][..]), (2_000, &[])] {
-        cluster.run_for(after_ms);
+fn two_members_start_a_ttl_only_while_their_clocks_agree() {
+    for wrong_ms in [HOUR_MS, -HOUR_MS] {
+        let mut cluster = Cluster::new(2);
+        cluster.keyspace_with("k", Settings { n: 2, r: 2, w: 2, ..Settings::new(Policy::Siblings) });
+        cluster.ahead_ms[0] = wrong_ms;
+        cluster.run_for(2_000);
         for node in 0..2 {
-            assert_eq!(values(&cluster.get(node, Level::All)), expected);
+            let outcome = cluster.request(node, Level::All, put("early", Some(10_000), 1));
+            assert!(matches!(outcome, Outcome::Failed(Problem::ClockSkew { .. })), "{outcome:?}");
+        }
+        cluster.ahead_ms[0] = 0;
+        cluster.run_for(2_000);
+        assert!(matches!(cluster.request(1, Level::All, put("v", Some(10_000), 2)), Outcome::Wrote(_)));
+        for (after_ms, expected) in [(9_000, &["v"][..]), (2_000, &[])] {
+            cluster.run_for(after_ms);
+            assert_eq!(values(&cluster.get(0, Level::All)), expected);
         }
     }
 }

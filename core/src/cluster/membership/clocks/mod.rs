@@ -175,6 +175,11 @@ impl Membership {
         self.check_clock_skew(ctx);
     }
 
+    /// Returns whether a member has answered a digest that was sent at the running time `since_ms` or later.
+    pub(crate) fn has_answered_since(&self, node: NodeId, since_ms: u64) -> bool {
+        self.peers.get(&node).and_then(|peer| peer.clock).is_some_and(|clock| clock.asked_ms >= since_ms)
+    }
+
     /// Checks this node's clock for skew, and emits a notice if the result changed. Runs in each period and
     /// for each measurement.
     pub(super) fn check_clock_skew(&mut self, ctx: &mut StepContext) {
@@ -211,10 +216,10 @@ impl Membership {
     /// contradicts it.
     ///
     /// While too few clocks are known, any that differs may be the majority's. A deadline by the wrong one could
-    /// already have passed on all other nodes. Two members have no majority to wait for, and both use the slower clock.
+    /// already have passed on all other nodes. Two members never know enough clocks, so theirs must agree.
     pub(crate) fn may_start_ttl(&self, now: Millis) -> Result<(), i64> {
         self.may_order(now)?;
-        if self.present().count() < 2 || !self.knows_too_few_clocks() {
+        if !self.knows_too_few_clocks() {
             return Ok(());
         }
         for clock in self.present().filter_map(|peer| peer.clock) {
