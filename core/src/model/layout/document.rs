@@ -7,7 +7,7 @@
 use super::Layout;
 use crate::base::id::{Millis, NodeId};
 use crate::base::ring::PlanVersion;
-use crate::model::catalog::{Catalog, CatalogDigest};
+use crate::model::catalog::{Catalog, CatalogDigest, Revision};
 use bytes::BytesMut;
 use std::collections::VecDeque;
 use std::fmt;
@@ -192,6 +192,39 @@ impl Metadata {
         } else {
             Relation::Behind
         }
+    }
+
+    /// Returns whether this metadata lacks a change that an earlier one holds, which proves a fork.
+    ///
+    /// If `earlier` is older than the history, their entries are compared. None is ever removed, so without a fork each
+    /// is unchanged since `earlier`, or was changed after it.
+    pub(crate) fn lacks_a_change_of(&self, earlier: &Metadata) -> bool {
+        let Head { generation, version, .. } = earlier.head;
+        // Within the history, the digests decide.
+        if generation != self.head.generation
+            || self.head.version.saturating_sub(version) <= HISTORY_MAX as u64
+        {
+            return self.relation(earlier.head) == Relation::Forked;
+        }
+        let lacks = |own: Option<Revision>, theirs: Revision| {
+            own.is_none_or(|own| own != theirs && own.counter <= version)
+        };
+        let (own, theirs) = (&self.catalog, &earlier.catalog);
+        let of_name = |catalog: &Catalog, name: &String| {
+            let live = catalog.keyspaces.get(name).map(|entry| entry.revision);
+            live.or_else(|| catalog.dropped.get(name).map(|dropped| dropped.revision))
+        };
+        let mut names = theirs.keyspaces.keys().chain(theirs.dropped.keys());
+        names.any(|name| of_name(theirs, name).is_some_and(|it| lacks(of_name(own, name), it)))
+            || theirs
+                .plugins
+                .iter()
+                .any(|(key, it)| lacks(own.plugins.get(key).map(|own| own.revision), it.revision))
+            || theirs
+                .principals
+                .iter()
+                .any(|it| lacks(own.principals.as_ref().map(|own| own.revision), it.revision))
+            || (self.layout.plan != earlier.layout.plan && self.layout.plan.0 <= version)
     }
 
     fn digests(&self) -> impl Iterator<Item = CatalogDigest> + '_ {

@@ -6,7 +6,7 @@ use crate::base::ring::PlanVersion;
 use crate::cluster::membership::RejoinReason;
 use crate::cluster::metadata::catalog_edits::keyspaces_test::{agreed, ask, create, is_done, replies, send};
 use crate::model::catalog::{KeyspaceEntry, Policy, Settings};
-use crate::model::layout::{ChangeId, Decree, DecreeDelta};
+use crate::model::layout::{ChangeId, Decree, DecreeDelta, HISTORY_MAX};
 use crate::model::request::{Basis, Level, Outcome, Problem};
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, When};
 use crate::protocol::event::{Effect, Event, Notice};
@@ -314,6 +314,32 @@ fn both_sides_report_a_fork_and_the_side_that_recovers_wins() {
             .iter()
             .all(|node| node.metadata_log().forked.is_empty() && node.metadata_log().voters.len() == 3)
     );
+}
+
+#[test]
+fn beyond_the_history_a_fork_is_reported_and_an_outdated_node_catches_up() {
+    for is_forked in [true, false] {
+        let mut cluster = begin(3);
+        cluster.isolate(0);
+        if is_forked {
+            let mut entry = agreed(&cluster).keyspaces["k"].clone();
+            entry.revision.counter = cluster.nodes[0].metadata().head.version + 1;
+            cluster.decree(0, |decree| decree.entries.keyspaces.extend([("k".into(), entry)]));
+        }
+        for number in 0..HISTORY_MAX + 2 {
+            assert!(is_done(&cluster.admin_request(1, keyspace(&format!("x{number}")))));
+        }
+        cluster.blocked_links.clear();
+        cluster.run_for(5_000);
+        let forked = [0, 1].map(|node| cluster.nodes[node].metadata_log().forked.len());
+        assert_eq!(forked, if is_forked { [2, 1] } else { [0, 0] });
+        assert_eq!(cluster.nodes[0].catalog().keyspaces.contains_key("x0"), !is_forked);
+        if is_forked {
+            assert!(matches!(ask(&mut cluster, 1, recover(&[])), AdminReply::MetadataLog(_)));
+            cluster.run_for(5_000);
+            assert!(cluster.nodes[0].catalog().keyspaces.contains_key("x0"));
+        }
+    }
 }
 
 #[test]

@@ -83,8 +83,12 @@ impl MetadataService {
         match self.metadata().relation(theirs) {
             Relation::Same => return,
             Relation::Ahead => return self.send_head(ctx, from),
-            Relation::Forked
-                if self.forked.get(&from).is_some_and(|at| ctx.now.since(*at) < FORK_RESEND_MS) =>
+            Relation::Forked if self.has_just_noted_fork(ctx, from) => return,
+            // A member that is known to have forked from before the history would refuse the metadata again.
+            Relation::Behind
+                if self.has_just_noted_fork(ctx, from)
+                    && theirs.generation == self.metadata().head.generation
+                    && theirs.version > 1 =>
             {
                 return;
             }
@@ -97,6 +101,10 @@ impl MetadataService {
             None => ConsensusMessage::Metadata(Box::new(self.metadata().clone())),
         };
         ctx.send(from, Message::Consensus(lacking));
+    }
+
+    fn has_just_noted_fork(&self, ctx: &StepContext, node: NodeId) -> bool {
+        self.forked.get(&node).is_some_and(|at| ctx.now.since(*at) < FORK_RESEND_MS)
     }
 
     fn note_fork(&mut self, ctx: &mut StepContext, node: NodeId, version: u64) {
@@ -140,8 +148,18 @@ impl MetadataService {
         metadata: Metadata,
     ) {
         let (own, had_keyspaces) = (self.metadata().head, !self.by_id.is_empty());
-        if metadata.relation(own) == Relation::Forked {
+        if metadata.lacks_a_change_of(self.metadata()) {
+            // Beyond its history, the member needs this node's entries to detect the fork too.
+            if metadata.relation(own) != Relation::Forked && !self.has_just_noted_fork(ctx, from) {
+                ctx.send(
+                    from,
+                    Message::Consensus(ConsensusMessage::Metadata(Box::new(self.metadata().clone()))),
+                );
+            }
             return self.note_fork(ctx, from, own.version);
+        }
+        if self.metadata().lacks_a_change_of(&metadata) {
+            return self.note_fork(ctx, from, metadata.head.version);
         }
         let has_other_tokens = metadata.layout.tokens != self.layout().tokens;
         // A node with an empty disk rejects metadata whose founders differ from its configuration, or that
