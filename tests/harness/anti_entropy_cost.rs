@@ -232,7 +232,8 @@ impl Pair {
             let collect_period_ms = 0;
             let new = Config::new(members[index].ring.id, members.clone(), b"secret".to_vec());
             // The scrub reads heads too, and must not count as repair. At this rate it reads one page.
-            let mut config = Config { collect_period_ms, scrub_bytes_per_s: 1, ..new };
+            let mut config =
+                Config { collect_period_ms, scrub_bytes_per_s: 1, scrub_period_ms: u64::MAX / 4, ..new };
             if index == 1 && !both_start_rounds {
                 config.anti_entropy_period_ms = YEAR_MS;
             }

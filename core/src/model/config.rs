@@ -119,10 +119,8 @@ pub struct Config {
     pub write_back_keys_max: usize,
     /// The interval between scrub passes (see `scrub`).
     pub scrub_period_ms: u64,
-    /// The rate at which the scrub reads.
+    /// The lowest rate at which the scrub reads.
     pub scrub_bytes_per_s: u64,
-    /// Whether that rate holds even if a pass then takes longer than its period.
-    pub scrub_rate_is_limit: bool,
     /// The mutant (deliberate bug) to enable, which the simulation must detect.
     #[cfg(any(test, debug_assertions))]
     pub mutant: Option<Mutant>,
@@ -178,7 +176,6 @@ impl Config {
             write_back_keys_max: 100_000,
             scrub_period_ms: 7 * 24 * 3_600_000,
             scrub_bytes_per_s: 4 << 20,
-            scrub_rate_is_limit: true,
             #[cfg(any(test, debug_assertions))]
             mutant: None,
         }

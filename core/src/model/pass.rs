@@ -99,19 +99,15 @@ impl Pass {
 pub struct PassRate {
     /// The time within which a pass should end.
     pub period_ms: u64,
-    /// The read rate.
+    /// The lowest read rate. A pass reads faster if it would otherwise not end in time.
     pub bytes_per_s: u64,
-    /// Whether that rate holds even if the pass then takes longer than its period.
-    pub is_limit: bool,
 }
 
 impl PassRate {
     /// Returns how long reading `bytes` should take, in a pass over `total_bytes`.
     pub fn duration_ms(&self, bytes: u64, total_bytes: u64) -> u64 {
-        let mut rate = self.bytes_per_s.max(1);
-        if !self.is_limit {
-            rate = rate.max(total_bytes.saturating_mul(PACE_MARGIN * 1_000) / self.period_ms.max(1));
-        }
+        let on_time = total_bytes.saturating_mul(PACE_MARGIN * 1_000) / self.period_ms.max(1);
+        let rate = self.bytes_per_s.max(on_time).max(1);
         bytes.saturating_mul(1_000).div_ceil(rate)
     }
 }
@@ -163,10 +159,9 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_follows_the_data_unless_it_is_a_limit() {
-        let pace = PassRate { period_ms: 100_000, bytes_per_s: 10, is_limit: false };
+    fn the_rate_follows_the_data() {
+        let pace = PassRate { period_ms: 100_000, bytes_per_s: 10 };
         assert_eq!(pace.duration_ms(100, 100), 10_000);
         assert_eq!(pace.duration_ms(5_000, 5_000), 50_000);
-        assert_eq!(PassRate { is_limit: true, ..pace }.duration_ms(5_000, 5_000), 500_000);
     }
 }

@@ -90,7 +90,6 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         repair_bytes_per_s: config.repair.mb_per_s << 20,
         scrub_period_ms: config.repair.scrub_period_h * 3_600_000,
         scrub_bytes_per_s: config.repair.scrub_mb_per_s << 20,
-        scrub_rate_is_limit: !config.repair.scrub_on_time,
         cost_in_flight_max: limits.in_flight_mb << 20,
         // Writing this much again costs less than merging parts on each read.
         rewritten_bytes_max: 2 << 10,

@@ -67,7 +67,6 @@ impl Verifier {
         let pace = Mutex::new(PassRate {
             period_ms: config.repair.scrub_period_h * 3_600_000,
             bytes_per_s: config.repair.scrub_mb_per_s << 20,
-            is_limit: !config.repair.scrub_on_time,
         });
         let shared = Arc::new(Shared { pace, progress: Mutex::default(), finalized: Arc::clone(finalized) });
         let (db, driver, of_thread) = (db.clone(), driver.clone(), Arc::clone(&shared));

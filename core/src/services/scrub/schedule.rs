@@ -101,11 +101,8 @@ impl Scrub {
 
     /// Returns how long reading this many bytes should take.
     pub(super) fn pace_ms(&self, ctx: &StepContext, bytes: u64) -> u64 {
-        let pace = PassRate {
-            period_ms: ctx.config.scrub_period_ms,
-            bytes_per_s: ctx.config.scrub_bytes_per_s,
-            is_limit: ctx.config.scrub_rate_is_limit,
-        };
+        let pace =
+            PassRate { period_ms: ctx.config.scrub_period_ms, bytes_per_s: ctx.config.scrub_bytes_per_s };
         let expected = self.pass.bytes.saturating_mul(EXPECTED_PER_BYTE_READ);
         pace.duration_ms(bytes, expected.max(self.stored_bytes))
     }

@@ -58,8 +58,8 @@ fn five_restarts_repeat_little_of_a_pass() {
 }
 
 #[test]
-fn a_pass_ends_within_its_period_unless_limited() {
-    for (compression, is_limit) in [(1, false), (5, false), (1, true)] {
+fn a_pass_ends_within_its_period() {
+    for compression in [1, 5] {
         let (mut cluster, bytes) = cluster();
         cluster.nodes[0].set_disk_usage(DiskUse {
             stored_bytes: bytes / compression,
@@ -69,10 +69,9 @@ fn a_pass_ends_within_its_period_unless_limited() {
         let config = &mut cluster.nodes[0].node_services.config;
         config.scrub_period_ms = 40_000;
         config.scrub_bytes_per_s = bytes / 60;
-        config.scrub_rate_is_limit = is_limit;
         let deadline = scrub_until(&mut cluster, |view| view.records > 0).pass_deadline.unwrap();
         scrub_until(&mut cluster, |view| view.passes == 1);
-        assert_eq!(cluster.now > deadline, is_limit, "compressed {compression} times");
+        assert!(cluster.now <= deadline, "compressed {compression} times");
     }
 }
 

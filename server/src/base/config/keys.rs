@@ -312,12 +312,11 @@ pub const KEYS: &[Key] = &[
         "Interval between scrubs, in hours. A scrub rereads all values and compares them with the \
          other replicas.",
     ),
-    key("repair.scrub_mb_per_s", "4", "Read rate of the scrub, and separately of the verifier, in MiB/s."),
     key(
-        "repair.scrub_on_time",
-        "false",
-        "Let the scrub and the verifier read faster than `repair.scrub_mb_per_s` if a pass would otherwise \
-         take longer than `repair.scrub_period_h`. Turn it on for nodes with more than 1 TB.",
+        "repair.scrub_mb_per_s",
+        "4",
+        "Read rate of the scrub, and separately of the verifier, in MiB/s. They read faster if a pass would \
+         otherwise take longer than `repair.scrub_period_h`.",
     ),
     key(
         "repair.collect_period_ms",

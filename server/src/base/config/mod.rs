@@ -355,10 +355,8 @@ pub struct Repair {
     pub hint_h: u64,
     /// Interval between scrubs of all values, in hours.
     pub scrub_period_h: u64,
-    /// Read rate of the scrub and of the verifier.
+    /// Lowest read rate of the scrub and of the verifier.
     pub scrub_mb_per_s: u64,
-    /// Whether they may read faster, to finish within their period.
-    pub scrub_on_time: bool,
     /// Interval between tombstone GC rounds.
     pub collect_period_ms: u64,
     /// How long a GC marker is kept after its key was collected, in seconds.
@@ -380,7 +378,6 @@ impl Default for Repair {
             hint_h: 3,
             scrub_period_h: 168,
             scrub_mb_per_s: 4,
-            scrub_on_time: false,
             collect_period_ms: 200,
             grave_s: 300,
             gc_marker_mb: 80,

@@ -652,8 +652,8 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
     guide(
         "`scrub_overdue_ms`, `verifier_overdue_ms`",
         "0",
-        "Corrupt data is found later than planned. Unless the node was down for long, turn on \
-         `repair.scrub_on_time`, or raise `repair.scrub_period_h` if the disk is busy.",
+        "Corrupt data is found later than planned. Unless the node was down for long, the disk is \
+         too busy: reduce its load, or raise `repair.scrub_period_h`.",
         Some(alert(
             "ScrubOverdue",
             "merganser_scrub_overdue_seconds > 3600 or merganser_verifier_overdue_seconds > 3600",
