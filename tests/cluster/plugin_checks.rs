@@ -78,6 +78,33 @@ fn warnings_fail_only_if_they_are_denied() {
 }
 
 #[tokio::test]
+#[ignore = "long: runs several law checks"]
+async fn a_plugin_that_loses_edits_attaches_only_if_it_declares_that() {
+    let directory = tempfile::tempdir().unwrap();
+    // This merge takes an array as one value. The settings make it differ from the built-in module.
+    let module =
+        Settings::default().embed_in(include_bytes!("../../plugins/artifacts/0.1.2/json-merge.wasm"));
+    let file = directory.path().join("lossy.wasm");
+    fs::write(&file, module).unwrap();
+    let cluster = LocalCluster::start(executable()).await.unwrap();
+    let nodes = cluster.addresses();
+    let push = ["plugin", "push", file.to_str().unwrap(), "--name", "lossy"];
+    let create = ["keyspace", "create", "lists", "--policy", "lossy"];
+    let refusal = async |arguments: &[&str]| {
+        let output = merganser(&cluster, &nodes, arguments).await;
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    assert!(refusal(&["plugin", "check", push[2], "--cases", "10"]).await.contains("--allow L11"));
+    text(&merganser(&cluster, &nodes, &[&push[..], &["--unchecked"]].concat()).await);
+    assert!(refusal(&create).await.contains("it loses data (L11)"));
+    text(&merganser(&cluster, &nodes, &[&push[..], &["--allow", "L11"]].concat()).await);
+    text(&merganser(&cluster, &nodes, &create).await);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
 #[ignore = "exhaustive: needs the Wasm target"]
 async fn exhaustive_a_rust_project_has_fixed_random_numbers_and_declares_its_edits() {
     if !languages::is_installed("rust") {

@@ -55,11 +55,11 @@ pub(crate) struct CheckArgs {
     /// Stop after this much time, even if not all cases were tried.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
     deadline: Duration,
-    /// Fail on a warning about a law too, such as a lost edit [default: as in the project's
+    /// Fail on every warning about a law, and not only on lost data (L11) [default: as in the project's
     /// merganser-plugin.toml, or else false].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     deny_warnings: Option<bool>,
-    /// Accept the warnings about these laws, such as L4, although warnings are denied.
+    /// Accept the warnings about these laws, such as L4 or L11.
     #[arg(long, value_name = "LAW", value_delimiter = ',', value_parser = law)]
     allow: Vec<Law>,
     /// Run only the counterexamples in this file, which holds the output of `plugin check --json`.
@@ -109,7 +109,7 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
             "if that is intended, pass `--allow {law}`, or add \"{law}\" to `allow` in {SETTINGS_FILE}"
         )),
         None if report.warnings().all(|finding| is_accepted(finding.law)) => {}
-        None => output.note("these warnings can mean lost data; pass --deny-warnings to fail on them"),
+        None => output.note("pass --deny-warnings to fail on these warnings"),
     }
     Ok(if report.refused() || !denied.is_empty() || !report.is_complete() { Exit::Error } else { Exit::Ok })
 }

@@ -111,7 +111,8 @@ struct PushArgs {
     /// Upload the plugin even if it violates a law or has a denied warning. The cluster still checks it.
     #[arg(long)]
     unchecked: bool,
-    /// Accept the warnings about these laws, such as L4, although warnings are denied.
+    /// Accept the warnings about these laws, such as L4. Allowing L11 declares in the module that it
+    /// loses data, which changes its hash.
     #[arg(long, value_name = "LAW", value_delimiter = ',', value_parser = check::law, conflicts_with = "unchecked")]
     allow: Vec<Law>,
     /// A file with a valid sample value for the check before the upload, or a directory of such files.
@@ -160,7 +161,10 @@ fn module(path: &Path, output: Output) -> Result<(PathBuf, Vec<u8>)> {
 }
 
 async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
-    let (_, module) = module(&args.path, output)?;
+    let (_, mut module) = module(&args.path, output)?;
+    if args.allow.contains(&Law::Lossless) {
+        module = settings::allowing(Law::Lossless, module)?;
+    }
     if !args.unchecked {
         check::before_push(&module, &args.sample, &args.operation, &args.allow, output)?;
     }

@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use anyhow::{Context as _, Result};
-use merganser_plugin_host::laws::{SETTINGS_FILE, Settings};
+use merganser_plugin_host::laws::{Law, SETTINGS_FILE, Settings};
 use std::{fs, path::Path};
 
 /// The largest settings file that is read.
@@ -21,6 +21,19 @@ pub(super) fn read(project: &Path) -> Result<Option<Settings>> {
         Failure::new("invalid_argument", what, "see \"Settings of the check\" in docs/reference/plugins.md")
     })?;
     Ok(Some(settings))
+}
+
+/// Returns the module with this law among those that it allows, so that the cluster's check accepts it too.
+pub(super) fn allowing(law: Law, module: Vec<u8>) -> Result<Vec<u8>> {
+    let mut settings = Settings::of(&module).map_err(|error| {
+        let what = format!("the settings in the module are invalid: {error}");
+        Failure::new("invalid_argument", what, "see \"Settings of the check\" in docs/reference/plugins.md")
+    })?;
+    if settings.allow.contains(&law) {
+        return Ok(module);
+    }
+    settings.allow.push(law);
+    Ok(settings.embed_in(&module))
 }
 
 /// Gives the built module these settings, and removes any that an earlier build gave it.

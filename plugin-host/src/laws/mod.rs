@@ -94,7 +94,7 @@ pub fn check(host: &Host, plugin: &PluginHash, corpus: &Corpus, options: Options
         .map_or_else(|| Report::empty(*plugin, options.seed), |trial| run(trial, corpus, options))
 }
 
-/// Checks an upload that is not loaded yet. A cluster refuses only for binding laws, so no warning is denied.
+/// Checks an upload that is not loaded yet. A cluster denies no warning but that of lost data.
 pub fn check_staged(staged: &Staged, corpus: &Corpus, options: Options<'_>) -> Report {
     let mut report = run(staged.trial(), corpus, options);
     report.settings.deny_warnings = false;

@@ -281,11 +281,12 @@ impl Report {
         self.findings.iter().filter(|finding| matches!(finding.verdict, Verdict::Warned(_)))
     }
 
-    /// Returns the laws whose warnings fail the check. A timeout is none, because a busy machine can cause it.
+    /// Returns the laws whose warnings fail the check: lost data, and all others if the settings deny them. The author
+    /// can allow each law. A timeout never counts, because a busy machine can cause it.
     pub fn denied(&self) -> Vec<Law> {
         let is_denied = |finding: &&Finding| {
             matches!(&finding.verdict, Verdict::Warned(example) if example.advice != advice::timeout())
-                && self.settings.deny_warnings
+                && (self.settings.deny_warnings || finding.law == Law::Lossless)
                 && !self.settings.allow.contains(&finding.law)
         };
         self.findings.iter().filter(is_denied).map(|finding| finding.law).collect()

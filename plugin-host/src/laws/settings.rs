@@ -1,7 +1,7 @@
 //! What an author tells the checker about a plugin.
 //!
 //! The settings are JSON in a custom section at the end of the module. They therefore reach the cluster's check
-//! from any client and in any language, and nodes of earlier releases ignore them.
+//! from any client and in any language.
 
 use serde::{Deserialize, Serialize};
 use wasm_encoder::{CustomSection, Section as _};
@@ -22,7 +22,7 @@ const ERROR_BYTES_MAX: usize = 256;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Whether a warning about a law fails the author's check. A cluster ignores this.
+    /// Whether every warning about a law fails the author's check, as lost data always does. A cluster ignores this.
     pub deny_warnings: bool,
     /// The laws whose warnings are accepted all the same.
     pub allow: Vec<Law>,

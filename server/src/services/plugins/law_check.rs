@@ -62,7 +62,9 @@ fn report(staged: &Staged, [first, further]: [Duration; 2]) -> Report {
         laws::check_staged(staged, &Corpus::default(), options)
     };
     match run(CASES, first) {
-        cut if cut.deadline_passed && cut.rounds < CASES_MIN && !cut.refused() => run(CASES_MIN, further),
+        cut if cut.deadline_passed && cut.rounds < CASES_MIN && !cut.refused() && cut.denied().is_empty() => {
+            run(CASES_MIN, further)
+        }
         report => report,
     }
 }
@@ -74,6 +76,8 @@ fn law_check(mut report: Report) -> LawCheck {
     };
     let (outcome, summary) = if report.refused() {
         (LawOutcome::Failed, format!("failed: it violates {}", numbers(|v| matches!(v, Verdict::Refused(_)))))
+    } else if !report.denied().is_empty() {
+        (LawOutcome::Failed, "failed: it loses data (L11), and does not declare that".into())
     } else if report.timed_out || report.rounds < CASES_MIN {
         (LawOutcome::Incomplete, "incomplete: the node or the plugin was too slow".into())
     } else if !report.is_complete() {
@@ -85,8 +89,9 @@ fn law_check(mut report: Report) -> LawCheck {
     } else {
         (LawOutcome::Passed, format!("passed {} cases", report.cases()))
     };
-    // The end of a long report is cut off, so the binding violations come first.
-    report.findings.sort_by_key(|finding| !matches!(finding.verdict, Verdict::Refused(_)));
+    // The end of a long report is cut off, so the violations that fail the check come first.
+    let denied = report.denied();
+    report.findings.sort_by_key(|it| !matches!(it.verdict, Verdict::Refused(_)) && !denied.contains(&it.law));
     bounded(outcome, format!("{summary}\n{report}"))
 }
 
