@@ -141,7 +141,9 @@ fn exit_of(error: &Error) -> Exit {
     match error {
         Error::NotFound { .. } => Exit::NotFound,
         Error::Unresolved { .. } => Exit::Siblings,
-        Error::Uncertain(_) | Error::UncertainChange { .. } => Exit::Uncertain,
+        Error::Uncertain(_) | Error::UncertainChange { .. } | Error::UnconfirmedChange { .. } => {
+            Exit::Uncertain
+        }
         Error::Changed { .. } => Exit::Changed,
         _ => Exit::Error,
     }
@@ -154,6 +156,7 @@ fn facts(error: &Error) -> Value {
             json!({ "missing": missing.iter().map(ToString::to_string).collect::<Vec<_>>() })
         }
         Error::UncertainChange { change } => json!({ "change": change }),
+        Error::UnconfirmedChange { change, .. } => json!({ "change": change }),
         Error::NotEnoughReplicas { needed, reachable, refilling: rebuilding } => {
             json!({ "needed": needed, "reachable": reachable, "refilling": rebuilding })
         }

@@ -568,7 +568,13 @@ pub(crate) fn server_timeout(limit: Duration) -> Duration {
 }
 
 fn may_have_had_effect(error: &Error) -> bool {
-    matches!(error, Error::Uncertain(_) | Error::UncertainChange { .. } | Error::Server { .. })
+    matches!(
+        error,
+        Error::Uncertain(_)
+            | Error::UncertainChange { .. }
+            | Error::UnconfirmedChange { .. }
+            | Error::Server { .. }
+    )
 }
 
 /// Converts a timeout for the wire, where 0 would mean the node's own default.

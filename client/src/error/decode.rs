@@ -62,6 +62,11 @@ impl Error {
             Detail::NotEnoughReplicas(d) if d.of_voters => {
                 Error::NoMajority { needed: d.needed, reachable: d.reachable }
             }
+            Detail::Uncertain(d)
+                if !d.change.is_empty() && d.cause() == v1::uncertain::Cause::Unacknowledged =>
+            {
+                Error::UnconfirmedChange { change: d.change, reason: problem.message }
+            }
             Detail::Uncertain(d) if !d.change.is_empty() => Error::UncertainChange { change: Some(d.change) },
             Detail::NotEnoughReplicas(d) => {
                 Error::NotEnoughReplicas { needed: d.needed, reachable: d.reachable, refilling: d.refilling }

@@ -4,8 +4,8 @@ use crate::{context::Context, entry::Entry, uncertain::Uncertain};
 use merganser_primitives::id::Dot;
 use std::time::Duration;
 
-/// Why a request failed. Only [`Error::Uncertain`] and [`Error::UncertainChange`] mean that a write may have
-/// taken effect.
+/// Why a request failed. Only [`Error::Uncertain`], [`Error::UncertainChange`] and [`Error::UnconfirmedChange`]
+/// mean that a write may have taken effect.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
@@ -42,6 +42,13 @@ pub enum Error {
     UncertainChange {
         /// The id to pass to [`crate::Admin::change_applied`]. `None` if the node did not respond.
         change: Option<String>,
+    },
+    /// A drop or truncation has begun, but members that still accept writes to the old keyspace have not learned of it.
+    UnconfirmedChange {
+        /// The change's id.
+        change: String,
+        /// The node's explanation, which names those members.
+        reason: String,
     },
     /// The key's siblings exceed the limit on their number or total size, and the put does not replace enough
     /// of them.

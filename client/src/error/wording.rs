@@ -12,7 +12,9 @@ impl Error {
             Error::Unavailable { .. } => "unavailable",
             Error::NotEnoughReplicas { .. } => "not_enough_replicas",
             Error::NoMajority { .. } => "no_majority",
-            Error::Uncertain(_) | Error::UncertainChange { .. } => "uncertain",
+            Error::Uncertain(_) | Error::UncertainChange { .. } | Error::UnconfirmedChange { .. } => {
+                "uncertain"
+            }
             Error::SiblingLimit { .. } => "sibling_limit",
             Error::OperandLimit { .. } => "operand_limit",
             Error::Changed { .. } => "changed",
@@ -71,6 +73,7 @@ impl Error {
             Error::UncertainChange { change: Some(change) } => {
                 format!("the change {change} may or may not take effect")
             }
+            Error::UnconfirmedChange { reason, .. } => reason.clone(),
             Error::Uncertain(write) => {
                 let dot = write.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
                 let (acks, needed) = (write.replicas.len(), write.needed);
@@ -202,6 +205,9 @@ impl Error {
             Error::UncertainChange { .. } => {
                 "run `merganser cluster outcome CHANGE` to find out, once a majority of the voters \
                  is available"
+            }
+            Error::UnconfirmedChange { .. } => {
+                "keep writers away from the keyspace until `merganser cluster status` shows those members as up"
             }
             Error::Uncertain(write) if write.is_forgotten => "a retry cannot help; get the key and decide",
             Error::Uncertain(_) => {

@@ -429,6 +429,17 @@ pub enum AdminProblem {
         /// The id to pass to [`AdminRequest::GetOutcome`].
         change: ChangeId,
     },
+    /// A drop or truncation was chosen, but members that can acknowledge writes by themselves have not stored it.
+    #[error(
+        "the keyspace's keys are being deleted, but {members} did not confirm that; writes that they acknowledge \
+         before they learn of it will be deleted too"
+    )]
+    Unconfirmed {
+        /// The change.
+        change: ChangeId,
+        /// The names of those members.
+        members: String,
+    },
     /// A cluster-wide limit has been reached.
     #[error("{what}: the limit is {limit}; {}", what_to_remove(unused))]
     LimitReached {

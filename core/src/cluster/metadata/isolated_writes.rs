@@ -15,7 +15,8 @@ impl MetadataService {
         if group.is_empty() {
             return false;
         }
-        let (replica_map, settings) = (self.replica_map(entry), &entry.settings);
+        // The keyspace may have been dropped, and its cached map with it.
+        let (replica_map, settings) = (self.metadata().replica_map(self.ring(), entry), &entry.settings);
         for overlap in replica_map.overlaps(RingArc::WHOLE) {
             let replicas = replica_map.read_set(overlap.first.first_token());
             if settings.policy == Policy::Atomic {

@@ -219,6 +219,14 @@ pub(crate) fn admin_status(problem: AdminProblem) -> Status {
             Code::DeadlineExceeded,
             Some(Detail::Uncertain(v1::Uncertain { change: change.to_string(), ..Default::default() })),
         ),
+        AdminProblem::Unconfirmed { change, .. } => (
+            Code::DeadlineExceeded,
+            Some(Detail::Uncertain(v1::Uncertain {
+                change: change.to_string(),
+                cause: v1::uncertain::Cause::Unacknowledged.into(),
+                ..Default::default()
+            })),
+        ),
         AdminProblem::LimitReached { what, limit, unused } => (
             Code::ResourceExhausted,
             Some(Detail::LimitReached(v1::LimitReached { what: what.into(), limit, unused })),

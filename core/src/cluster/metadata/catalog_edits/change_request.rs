@@ -153,19 +153,9 @@ impl MetadataService {
             ChangeRequest::Update { name, change, seen } => {
                 self.plan_update(config, name, change, *seen, revision)
             }
-            ChangeRequest::Drop { name, until, force } => {
-                if !force {
-                    self.check_unreachable_writers(config, membership, name)?;
-                }
-                self.plan_drop(name, *until, revision)
-            }
+            ChangeRequest::Drop { name, until, .. } => self.plan_drop(name, *until, revision),
             ChangeRequest::Restore { name, at } => self.plan_restoration(name, *at, revision),
-            ChangeRequest::Truncate { name, force } => {
-                if !force {
-                    self.check_unreachable_writers(config, membership, name)?;
-                }
-                self.plan_truncation(name, revision)
-            }
+            ChangeRequest::Truncate { name, .. } => self.plan_truncation(name, revision),
             ChangeRequest::Push { hash, name, facts, law_check } => {
                 let law_check = law_check.as_ref().filter(|_| protocol >= Protocol::V5);
                 self.plan_push(*hash, name, facts, law_check, revision)

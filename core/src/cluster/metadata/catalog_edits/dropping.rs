@@ -7,12 +7,11 @@
 //! ```
 
 use super::change_request::{Plan, within};
-use crate::base::id::{KeyspaceId, Millis, NodeId};
+use crate::base::id::{KeyspaceId, Millis};
 use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::{Catalog, DROPPED_MAX, Dropped, KeyspaceEntry, Protocol, Revision};
-use crate::model::config::Config;
 use crate::protocol::admin::AdminProblem;
 use crate::runtime::step::StepContext;
 
@@ -54,37 +53,6 @@ impl MetadataService {
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
         self.user_keyspace(name)
-    }
-
-    /// Refuses to drop or truncate a keyspace while members that would not learn of it could acknowledge writes.
-    /// Those writes would come after the command, and still be deleted with the old keys.
-    pub(in crate::cluster::metadata) fn check_unreachable_writers(
-        &self,
-        config: &Config,
-        membership: &Membership,
-        name: &str,
-    ) -> Result<(), AdminProblem> {
-        // Requests that fail anyway get their own errors, and a keyspace that is being restored has no clients.
-        let Ok(entry) = self.live(name) else { return Ok(()) };
-        let has_majority = self.reachable_voters(config, membership) >= self.layout().votes_needed();
-        if !has_majority || entry.settings.is_restoring() {
-            return Ok(());
-        }
-        let is_unreachable = |node: &NodeId| {
-            *node != config.node && (!membership.is_linked(*node) || membership.is_silent(config, *node))
-        };
-        let holders = self.layout().nodes().filter(|node| self.ring().holds_any(*node));
-        let unreachable =
-            holders.filter(|node| !self.layout().is_absent(*node)).filter(is_unreachable).collect();
-        if !self.could_acknowledge_alone(&unreachable, &entry) {
-            return Ok(());
-        }
-        Err(AdminProblem::Refused(format!(
-            "{} cannot be reached, and may still acknowledge writes to {name} behind a network partition; those \
-             writes would be lost. Wait until the members are back or, if they are stopped or the writes do not \
-             matter, repeat the request with --force (`force` in the API)",
-            self.names(unreachable.into_iter())
-        )))
     }
 
     /// Plans a drop. The keyspace can be restored before `until`.

@@ -1,7 +1,7 @@
 //! Cluster scenario tests of dropped keyspaces: they disappear for clients, are purged from disk, and can be
 //! restored within their window.
 
-use super::keyspaces_test::{ask, create, is_done, one};
+use super::keyspaces_test::{ask, create, is_done, one, send};
 use crate::base::id::KeyspaceId;
 use crate::base::ring::ReplicationFactor;
 use crate::model::catalog::{Policy, Settings};
@@ -231,6 +231,8 @@ fn force_is_needed_only_if_the_others_have_a_write_quorum() {
         let mut cluster = Cluster::new(nodes);
         cluster.keyspace_with("k", settings.clone());
         (nodes - down..nodes).for_each(|node| cluster.crash(node, true));
+        // An answer of the same millisecond would count for the probe.
+        cluster.advance(1);
         for (plain, forced) in drop_and_truncate(false).into_iter().zip(drop_and_truncate(true)) {
             let mut reply = cluster.admin_request(0, plain);
             assert_eq!(needs_force(&reply), is_needed, "{down} of {nodes} down, {settings:?}: {reply:?}");
@@ -239,5 +241,47 @@ fn force_is_needed_only_if_the_others_have_a_write_quorum() {
             }
             assert!(is_done(&reply), "{reply:?}");
         }
+    }
+}
+
+/// Returns five nodes with a keyspace, and the links between the first three and the other two.
+fn five_nodes() -> (Cluster, Vec<(usize, usize)>) {
+    let mut cluster = Cluster::new(5);
+    cluster.keyspace_with("k", settings());
+    cluster.run_for(1_010);
+    (
+        cluster,
+        (0..3).flat_map(|large| (3..5).flat_map(move |small| [(large, small), (small, large)])).collect(),
+    )
+}
+
+#[test]
+fn a_partition_that_has_just_begun_needs_force() {
+    for request in drop_and_truncate(false) {
+        let (mut cluster, between) = five_nodes();
+        cluster.blocked_links.extend(between);
+        let reply = cluster.admin_request(0, request);
+        assert!(needs_force(&reply) && format!("{reply:?}").contains("n3, n4"), "{reply:?}");
+        cluster.run_for(5_000);
+        cluster.wrote(3, Level::Quorum, "afterwards", Basis::Blind);
+        cluster.blocked_links.clear();
+        cluster.run_for(10_000);
+        assert_eq!(values(&cluster.get(0, Level::All)), ["afterwards"]);
+    }
+}
+
+#[test]
+fn a_partition_after_the_probe_is_no_success() {
+    for request in drop_and_truncate(false) {
+        let (mut cluster, between) = five_nodes();
+        cluster.admin.clear();
+        send(&mut cluster, 0, request);
+        cluster.run();
+        cluster.blocked_links.extend(between);
+        cluster.run_for(30_000);
+        let [AdminReply::Failed(AdminProblem::Unconfirmed { members, .. })] = &cluster.admin[..] else {
+            panic!("{:?}", cluster.admin)
+        };
+        assert_eq!(members, "n3, n4");
     }
 }

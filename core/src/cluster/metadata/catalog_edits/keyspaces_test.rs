@@ -258,6 +258,18 @@ fn the_beginning_of_a_hash_means_a_plugin_only_if_it_is_long_enough_and_begins_n
 }
 
 #[test]
+fn pushing_an_earlier_module_again_makes_its_name_mean_it() {
+    for name in ["", "own"] {
+        let mut cluster = Cluster::new(3);
+        for module in [b"first", b"fault", b"first", b"first"] {
+            let hash = push(&mut cluster, 0, name, module);
+            let reply = cluster.admin_request(1, AdminRequest::GetPlugin { plugin: "own".into() });
+            assert!(matches!(&reply, AdminReply::Plugins(views) if views[0].entry.hash == hash), "{reply:?}");
+        }
+    }
+}
+
+#[test]
 fn pushed_plugin_keeps_a_name_that_became_built_in() {
     let mut cluster = Cluster::new(1);
     let meant =

@@ -22,3 +22,4 @@ pub(super) mod operators;
 pub(super) mod principals;
 #[cfg(test)]
 mod principals_test;
+mod unaware_writers;

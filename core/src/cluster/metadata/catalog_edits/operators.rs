@@ -38,6 +38,8 @@ pub(in crate::cluster::metadata) struct WaitingOperator {
 enum Awaited {
     /// A keyspace, as the operator's decree left it.
     Keyspace(Box<KeyspaceEntry>),
+    /// A keyspace that this change has dropped or truncated, which its writers must confirm.
+    Emptied(Box<KeyspaceEntry>, ChangeId),
     /// A module.
     Plugin(PluginHash),
     /// The users, as the operator's decree left them.
@@ -202,7 +204,11 @@ impl MetadataService {
         let is_same = |plugin: &PluginEntry| plugin.hash == hash && (name.is_empty() || name == plugin.name);
         let is_named = self.plugins().any(&is_same);
         let means_it = |plugin: &PluginEntry| plugin.hash == hash;
-        let is_latest = name.is_empty() || self.plugin(&name).is_ok_and(means_it);
+        // Without a name, the push is for the one that the module declares, which may be any of its names.
+        let is_latest = self
+            .plugins()
+            .filter(|plugin| is_same(plugin))
+            .all(|plugin| self.plugin(&plugin.name).is_ok_and(means_it));
         // A check that came to a verdict replaces an incomplete one.
         let is_decided = law_check.as_ref().is_some_and(LawCheck::is_decided);
         let is_checked = |plugin: &PluginEntry| {
@@ -212,7 +218,7 @@ impl MetadataService {
             && self.catalog().protocol() >= Protocol::V5
             && !self.plugins().filter(|plugin| is_same(plugin)).any(is_checked);
         if is_named && is_latest && !adds_check && self.ready.contains(&hash) {
-            // The same module was already pushed under this name.
+            // The same module was already pushed under this name, and the name still means it.
             return self.wait(ctx, membership, ticket, Awaited::Plugin(hash));
         }
         if let Err(problem) = self.check_plugin_capacity(hash, module.len() as u64) {
@@ -238,7 +244,7 @@ impl MetadataService {
     }
 
     /// Completes a change request whose decree was chosen. The operator gets the reply once the members are
-    /// ready.
+    /// ready. `to_confirm` is a drop or truncation that is no success before the keyspace's writers have stored it.
     pub(in crate::cluster::metadata) fn on_change_chosen(
         &mut self,
         ctx: &mut StepContext,
@@ -246,6 +252,7 @@ impl MetadataService {
         ticket: Option<ClientTicket>,
         change_request: &ChangeRequest,
         entries: &Catalog,
+        to_confirm: Option<ChangeId>,
     ) {
         match change_request {
             ChangeRequest::Inherit => self.inheritance_chosen(ctx),
@@ -257,7 +264,10 @@ impl MetadataService {
         let keyspace =
             entries.keyspaces.values().chain(dropped).find(|entry| !KeyspaceEntry::is_log_name(&entry.name));
         let awaited = keyspace
-            .map(|entry| Awaited::Keyspace(Box::new(entry.clone())))
+            .map(|entry| match to_confirm {
+                Some(change) => Awaited::Emptied(Box::new(entry.clone()), change),
+                None => Awaited::Keyspace(Box::new(entry.clone())),
+            })
             .or_else(|| entries.principals.clone().map(Awaited::Principals))
             .or_else(|| entries.live_plugins().next().map(|plugin| Awaited::Plugin(plugin.hash)))
             .or_else(|| entries.cluster_settings.clone().map(Awaited::ClusterSettings));
@@ -297,47 +307,48 @@ impl MetadataService {
         membership: &Membership,
     ) {
         for wait in std::mem::take(&mut self.waits) {
-            let reply = match &wait.what {
-                Awaited::Plugin(hash) => match self.plugin_of_hash(*hash).cloned() {
-                    Some(entry) => {
-                        Ok(AdminReply::Plugins(vec![self.plugin_view(ctx.config, membership, entry)]))
-                    }
-                    None => Err(("plugin", hash.to_string())),
-                },
-                // Report the entry that this operator's change produced, even if others have changed it
-                // since.
-                Awaited::Keyspace(entry) => Ok(AdminReply::Keyspaces(vec![self.keyspace_view(
-                    ctx.config,
-                    membership,
-                    KeyspaceEntry::clone(entry),
-                )])),
-                Awaited::Principals(principals) => Ok(AdminReply::Principals(self.principals_view(
-                    ctx.config,
-                    membership,
-                    Some(principals.clone()),
-                ))),
-                Awaited::ClusterSettings(cluster_settings) => Ok(AdminReply::ClusterSettings(
-                    self.cluster_settings_view(ctx.config, membership, cluster_settings),
-                )),
-            };
-            let all_ready = match &reply {
-                Ok(AdminReply::Keyspaces(views)) => {
-                    views.iter().all(|view| !self.any_reachable(membership, &view.waiting))
-                }
-                Ok(AdminReply::Plugins(views)) => {
-                    views.iter().all(|view| !self.any_reachable(membership, &view.waiting))
-                }
-                Ok(AdminReply::Principals(view)) => !self.any_reachable(membership, &view.waiting),
-                Ok(AdminReply::ClusterSettings(view)) => !self.any_reachable(membership, &view.waiting),
-                // The awaited plugin was removed, so reply at once.
-                Ok(_) | Err(_) => true,
-            };
-            let reply = reply
-                .unwrap_or_else(|(what, name)| AdminReply::Failed(AdminProblem::NotFound { what, name }));
-            if all_ready || wait.until <= ctx.now {
+            let (reply, is_final) = self.progress(ctx.config, membership, &wait.what);
+            if is_final || wait.until <= ctx.now {
                 ctx.effects.push(Effect::AdminReply { ticket: wait.ticket, reply });
             } else {
                 self.waits.push(wait);
+            }
+        }
+    }
+
+    /// Returns the reply that an operator would get now, and whether there is nothing left to wait for.
+    fn progress(&self, config: &Config, membership: &Membership, awaited: &Awaited) -> (AdminReply, bool) {
+        if let Awaited::Emptied(entry, change) = awaited
+            && let Err(problem) = self.check_confirmed(membership, entry, *change)
+        {
+            return (AdminReply::Failed(problem), false);
+        }
+        let is_final = |waiting: &[NodeId]| !self.any_reachable(membership, waiting);
+        match awaited {
+            Awaited::Plugin(hash) => {
+                let Some(entry) = self.plugin_of_hash(*hash) else {
+                    let removed = AdminProblem::NotFound { what: "plugin", name: hash.to_string() };
+                    return (AdminReply::Failed(removed), true);
+                };
+                let view = self.plugin_view(config, membership, entry.clone());
+                let is_final = is_final(&view.waiting);
+                (AdminReply::Plugins(vec![view]), is_final)
+            }
+            // Report the entry that this operator's change produced, even if others have changed it since.
+            Awaited::Keyspace(entry) | Awaited::Emptied(entry, _) => {
+                let view = self.keyspace_view(config, membership, KeyspaceEntry::clone(entry));
+                let is_final = is_final(&view.waiting);
+                (AdminReply::Keyspaces(vec![view]), is_final)
+            }
+            Awaited::Principals(principals) => {
+                let view = self.principals_view(config, membership, Some(principals.clone()));
+                let is_final = is_final(&view.waiting);
+                (AdminReply::Principals(view), is_final)
+            }
+            Awaited::ClusterSettings(cluster_settings) => {
+                let view = self.cluster_settings_view(config, membership, cluster_settings);
+                let is_final = is_final(&view.waiting);
+                (AdminReply::ClusterSettings(view), is_final)
             }
         }
     }

@@ -26,6 +26,7 @@ use crate::protocol::message::{ConsensusMessage, Message};
 use crate::runtime::step::StepContext;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::Poll;
 
 /// How long an operator's change request may take to find a majority.
 const TIMEOUT_MS: u64 = 8_000;
@@ -63,6 +64,8 @@ struct Proposal {
     until_ms: u64,
     /// The decree that voters may have accepted for this request.
     offered: Option<Arc<Decree>>,
+    /// When the members were first probed for a drop or truncation.
+    probed_ms: Option<u64>,
 }
 
 struct Attempt {
@@ -131,6 +134,7 @@ impl MetadataService {
             attempts: 0,
             until_ms,
             offered: None,
+            probed_ms: None,
         });
         self.propose_next(ctx, membership);
     }
@@ -160,8 +164,10 @@ impl MetadataService {
     fn propose_next(&mut self, ctx: &mut StepContext, membership: &mut Membership) {
         while self.proposals.attempt.is_none()
             && self.proposals.backoff_until_ms <= membership.running_ms()
-            && let Some(first) = self.proposals.queue.front()
+            && !self.proposals.queue.is_empty()
         {
+            let Poll::Ready(probed) = self.probe_for_first(ctx, membership) else { return };
+            let first = &self.proposals.queue[0];
             let stamp = Stamp { millis: membership.wall_time(ctx.now).0, logical: 0 };
             let revision =
                 Revision { counter: self.metadata().head.version + 1, stamp, node: ctx.config.node };
@@ -169,10 +175,27 @@ impl MetadataService {
                 true => Err(AdminProblem::Unverified),
                 false => self.plan(ctx.config, membership, &first.change_request, revision),
             };
-            if let Err(problem) = plan.and_then(|plan| self.attempt(ctx, membership, plan)) {
+            if let Err(problem) = probed.and(plan).and_then(|plan| self.attempt(ctx, membership, plan)) {
                 self.give_up(ctx, problem);
             }
         }
+    }
+
+    /// Probes the members if the first request would delete the keys of a keyspace.
+    fn probe_for_first(
+        &mut self,
+        ctx: &mut StepContext,
+        membership: &mut Membership,
+    ) -> Poll<Result<(), AdminProblem>> {
+        // Without a majority, the request fails anyway, and with a better reason.
+        let has_majority = self.reachable_voters(ctx.config, membership) >= self.layout().votes_needed();
+        let Some(entry) =
+            self.guarded_keyspace(&self.proposals.queue[0].change_request).filter(|_| has_majority)
+        else {
+            return Poll::Ready(Ok(()));
+        };
+        let since_ms = *self.proposals.queue[0].probed_ms.get_or_insert(membership.running_ms());
+        self.probe_writers(ctx, membership, &entry, since_ms)
     }
 
     fn attempt(
@@ -295,6 +318,7 @@ impl MetadataService {
                     first.ticket,
                     &first.change_request,
                     &decree.entries,
+                    first.probed_ms.map(|_| decree.id()),
                 ),
                 Some((None, decree)) => failed(ctx, first.ticket, uncertain(&first.change_request, &decree)),
                 Some((Some(false), _)) | None => self.proposals.queue.push_front(first),
@@ -347,7 +371,7 @@ impl MetadataService {
         )))
     }
 
-    fn no_majority(&self, reachable: usize) -> AdminProblem {
+    pub(in crate::cluster::metadata) fn no_majority(&self, reachable: usize) -> AdminProblem {
         AdminProblem::NoMajority { reachable: reachable as u32, needed: self.layout().votes_needed() as u32 }
     }
 }
