@@ -126,7 +126,7 @@ fn damaged_in_memory(key: &[u8]) -> Error {
     Error::Corruption {
         file: "(memory)".into(),
         offset: 0,
-        what: format!("the body of key {} does not decompress", key.escape_ascii()),
+        what: "a body does not decompress".into(),
         keys: Some(Box::new(KeySpan::of_key(key))),
     }
 }

@@ -88,8 +88,11 @@ export class Uncertain extends MerganserError {
 /** An administrative change may or may not take effect. */
 export class UncertainChange extends MerganserError {
   readonly code = "uncertain";
-  /** The id to pass to `Client.changeApplied`. If no node reported one, read the keyspace or plugin again. */
-  readonly change = this.problem?.uncertain?.change;
+  /** The id to pass to `Client.changeApplied`. Without one, no node can settle it, and the message says why. */
+  readonly change =
+    this.problem?.uncertain?.cause === Uncertain_Cause.CAUSE_UNACKNOWLEDGED
+      ? undefined
+      : this.problem?.uncertain?.change;
 }
 
 /** The caller's signal aborted the call, and nothing was changed. `cause` is the signal's reason. */

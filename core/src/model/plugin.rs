@@ -175,6 +175,9 @@ pub enum LawOutcome {
     Incomplete,
     /// A binding law is broken, so the module is attached only if an operator insists.
     Failed,
+    /// The module loses data, and does not declare that. It is treated as failed, except that a keyspace which had it
+    /// can be restored from a backup.
+    Lossy,
 }
 
 /// A module's self-description, obtained when it is loaded.

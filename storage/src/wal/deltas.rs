@@ -115,10 +115,9 @@ impl DeltaDecoder {
         let LoggedOp { kind, key, head, body } = op;
         let body = match body {
             LoggedBody::Whole(body) => body,
-            LoggedBody::Delta(delta) => self.rebuild(&key, &delta).ok_or_else(|| {
-                let what = format!("the base of a delta of key {} is missing or wrong", key.escape_ascii());
-                Error::corruption(path, offset, what)
-            })?,
+            LoggedBody::Delta(delta) => self
+                .rebuild(&key, &delta)
+                .ok_or_else(|| Error::corruption(path, offset, "the base of a delta is missing or wrong"))?,
         };
         if kind == Kind::Remove {
             self.bases.remove(&key);

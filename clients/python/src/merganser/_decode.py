@@ -90,7 +90,9 @@ def from_problem(problem: Problem) -> errors.Error:
     detail = getattr(problem, name)
     if name == "uncertain":
         if detail.change:
-            return errors.UncertainChange(problem.message, change=detail.change)
+            # `change_applied` would call a drop or truncation applied although members still miss it.
+            is_unconfirmed = detail.cause == Uncertain.CAUSE_UNACKNOWLEDGED
+            return errors.UncertainChange(problem.message, change=None if is_unconfirmed else detail.change)
         dot = detail.dot if detail.HasField("dot") else None
         return errors.Uncertain(
             problem.message,

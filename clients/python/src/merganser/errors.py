@@ -46,7 +46,7 @@ class UncertainChange(Error):
 
     code = "uncertain"
     change: str | None = None
-    """The id for `Admin.change_applied`, or None if the node did not respond."""
+    """The id for `Admin.change_applied`, or None if no node can settle it; the message then says why."""
 
 
 class Unavailable(Error):

@@ -313,6 +313,7 @@ pub(super) fn put_plugin(b: &mut BytesMut, entry: &PluginEntry) {
                 LawOutcome::Passed => 0,
                 LawOutcome::Incomplete => 1,
                 LawOutcome::Failed => 2,
+                LawOutcome::Lossy => 3,
             };
             b.put_slice(&[kind | EXTENDED, outcome]);
             b.bytes(report.as_bytes());
@@ -352,6 +353,7 @@ fn read_law_check(r: &mut Reader) -> Result<LawCheck, Malformed> {
         0 => LawOutcome::Passed,
         1 => LawOutcome::Incomplete,
         2 => LawOutcome::Failed,
+        3 => LawOutcome::Lossy,
         _ => return Err(Malformed("law check")),
     };
     Ok(LawCheck { outcome, report: r.string("law report")? })

@@ -224,6 +224,10 @@ impl Metadata {
                 .principals
                 .iter()
                 .any(|it| lacks(own.principals.as_ref().map(|own| own.revision), it.revision))
+            || theirs
+                .cluster_settings
+                .iter()
+                .any(|it| lacks(own.cluster_settings.as_ref().map(|own| own.revision), it.revision))
             || (self.layout.plan != earlier.layout.plan && self.layout.plan.0 <= version)
     }
 

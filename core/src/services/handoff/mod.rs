@@ -245,8 +245,8 @@ impl Hints {
 
 /// Reports ranges of hints that are lost to damage. Anti-entropy repairs their keys.
 pub(crate) fn report_damaged(ctx: &mut StepContext, damaged: Vec<(Bytes, Bytes)>) {
-    for (from, to) in damaged {
-        ctx.corrupt_record(from, format!("hints up to {} cannot be read", to.escape_ascii()));
+    for (from, _) in damaged {
+        ctx.corrupt_record(from, "a range of hints cannot be read".to_owned());
     }
 }
 

@@ -1,7 +1,7 @@
 //! The cases of L11: two sides that each make a few edits to one value.
 //!
 //! They have a random generator of their own and never enter the pool. The other laws therefore get the same cases
-//! with and without L11, and L11 cannot cause a plugin to be refused.
+//! with and without L11.
 
 use bytes::Bytes;
 use serde_json::Value;

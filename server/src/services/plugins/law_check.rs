@@ -77,7 +77,7 @@ fn law_check(mut report: Report) -> LawCheck {
     let (outcome, summary) = if report.refused() {
         (LawOutcome::Failed, format!("failed: it violates {}", numbers(|v| matches!(v, Verdict::Refused(_)))))
     } else if !report.denied().is_empty() {
-        (LawOutcome::Failed, "failed: it loses data (L11), and does not declare that".into())
+        (LawOutcome::Lossy, "failed: it loses data (L11), and does not declare that".into())
     } else if report.timed_out || report.rounds < CASES_MIN {
         (LawOutcome::Incomplete, "incomplete: the node or the plugin was too slow".into())
     } else if !report.is_complete() {

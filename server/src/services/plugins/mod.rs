@@ -210,7 +210,7 @@ impl PluginsService {
                 outcome: match check.outcome {
                     LawOutcome::Passed => v1::law_check::Outcome::Passed,
                     LawOutcome::Incomplete => v1::law_check::Outcome::Incomplete,
-                    LawOutcome::Failed => v1::law_check::Outcome::Failed,
+                    LawOutcome::Failed | LawOutcome::Lossy => v1::law_check::Outcome::Failed,
                 }
                 .into(),
                 report: check.report.clone(),

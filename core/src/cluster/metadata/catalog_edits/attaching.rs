@@ -2,7 +2,7 @@
 
 use crate::cluster::metadata::MetadataService;
 use crate::model::catalog::{Catalog, KeyspaceEntry, Policy, PreviousPolicy, Protocol, Settings};
-use crate::model::plugin::{LawOutcome, World};
+use crate::model::plugin::{LawCheck, LawOutcome, World};
 use crate::protocol::admin::AdminProblem;
 
 impl MetadataService {
@@ -31,10 +31,15 @@ impl MetadataService {
     }
 
     /// Refuses a module that failed its law check under any of its names, unless that `is_allowed`.
-    pub(super) fn check_laws(&self, policy: &Policy, is_allowed: bool) -> Result<(), AdminProblem> {
-        let Some(pinned) = policy.plugin().filter(|_| !is_allowed) else { return Ok(()) };
+    pub(super) fn check_laws(&self, settings: &Settings, is_allowed: bool) -> Result<(), AdminProblem> {
+        let Some(pinned) = settings.policy.plugin().filter(|_| !is_allowed) else { return Ok(()) };
         let mut checks = self.catalog().names_of(pinned.hash).filter_map(|entry| entry.law_check.as_ref());
-        let Some(failed) = checks.find(|check| check.outcome == LawOutcome::Failed) else { return Ok(()) };
+        let is_refused = |check: &&LawCheck| match check.outcome {
+            LawOutcome::Passed | LawOutcome::Incomplete => false,
+            LawOutcome::Failed => true,
+            LawOutcome::Lossy => !settings.is_restoring(),
+        };
+        let Some(failed) = checks.find(is_refused) else { return Ok(()) };
         let (name, summary) = (&pinned.name, failed.report.lines().next().unwrap_or_default());
         Err(AdminProblem::Refused(format!(
             "{name:?} failed its law check ({summary}), so it may lose data or keep replicas from converging; see \

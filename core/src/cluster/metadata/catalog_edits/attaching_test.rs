@@ -2,7 +2,7 @@
 
 use super::keyspaces_test::{ask, create, facts, one, resolver, update};
 use crate::base::id::PluginHash;
-use crate::model::catalog::{ANCESTORS_DEFAULT, Change, Policy, Settings};
+use crate::model::catalog::{ANCESTORS_DEFAULT, Change, Policy, Restore, Settings};
 use crate::model::plugin::{LAW_REPORT_BYTES_MAX, LawCheck, LawOutcome, World};
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
 use crate::scenario::Cluster;
@@ -49,6 +49,16 @@ fn an_unlawful_plugin_is_attached_only_with_the_override() {
     let report =
         &cluster.nodes[2].catalog().plugins.values().find_map(|it| it.law_check.clone()).unwrap().report;
     assert_eq!(report.len(), LAW_REPORT_BYTES_MAX - 1);
+}
+
+#[test]
+fn a_plugin_that_loses_data_is_attached_only_by_a_restore() {
+    let cluster = &mut Cluster::new(3);
+    let lossy = Settings::new(upload(cluster, "lossy", "v1", World::Resolver, Some(LawOutcome::Lossy)));
+    cluster.boot(1);
+    assert_refused(ask(cluster, 1, create("k", lossy.clone())));
+    let restore = Some(Restore { source: "backup".into(), epoch: 1, is_complete: false });
+    one(ask(cluster, 1, create("k", Settings { restore, ..lossy })));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::model::catalog::{
 };
 use crate::model::config::Config;
 use crate::model::layout::{ChangeId, Edit, Electorate, Layout, PlanDigest, VoteConditions};
-use crate::model::plugin::{LAW_REPORT_BYTES_MAX, LawCheck, PluginFacts};
+use crate::model::plugin::{LAW_REPORT_BYTES_MAX, LawCheck, LawOutcome, PluginFacts};
 use crate::protocol::admin::{AdminProblem, ChangeControl, Invitation, PrincipalChange, When};
 
 /// Maximum number of unused plugins that a plugin limit error suggests for removal.
@@ -147,7 +147,7 @@ impl MetadataService {
         let now = Millis(revision.stamp.millis);
         let mut plan = match change_request {
             ChangeRequest::Create { name, settings, allow_unlawful_plugin, at } => {
-                self.check_laws(&settings.policy, *allow_unlawful_plugin)?;
+                self.check_laws(settings, *allow_unlawful_plugin)?;
                 self.plan_creation(config, name, settings.clone(), *at, revision)
             }
             ChangeRequest::Update { name, change, seen } => {
@@ -158,7 +158,7 @@ impl MetadataService {
             ChangeRequest::Truncate { name, .. } => self.plan_truncation(name, revision),
             ChangeRequest::Push { hash, name, facts, law_check } => {
                 let law_check = law_check.as_ref().filter(|_| protocol >= Protocol::V5);
-                self.plan_push(*hash, name, facts, law_check, revision)
+                self.plan_push(*hash, name, facts, law_check, protocol, revision)
             }
             ChangeRequest::Remove { plugin } => self.plan_removal(plugin, revision),
             ChangeRequest::Principal { .. }
@@ -289,7 +289,7 @@ impl MetadataService {
             self.check_plugin(&settings)?;
         }
         if hash_of(&settings) != hash_of(before) {
-            self.check_laws(&settings.policy, change.allow_unlawful_plugin)?;
+            self.check_laws(&settings, change.allow_unlawful_plugin)?;
         }
         let is_lattice = matches!(settings.policy, Policy::Lattice(_));
         if is_lattice && hash_of(&settings) != hash_of(before) && !change.force_lattice_change {
@@ -328,6 +328,7 @@ impl MetadataService {
         name: &str,
         facts: &PluginFacts,
         law_check: Option<&LawCheck>,
+        protocol: Protocol,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         PluginEntry::check_name(name)
@@ -340,7 +341,10 @@ impl MetadataService {
         }
         self.check_plugin_capacity(hash, facts.size_bytes)?;
         let law_check = law_check.map(|LawCheck { outcome, report }| LawCheck {
-            outcome: *outcome,
+            outcome: match outcome {
+                LawOutcome::Lossy if protocol < Protocol::V11 => LawOutcome::Failed,
+                outcome => *outcome,
+            },
             report: report[..report.floor_char_boundary(LAW_REPORT_BYTES_MAX)].to_owned(),
         });
         let report_bytes = law_check.as_ref().map_or(0, |check| check.report.len());

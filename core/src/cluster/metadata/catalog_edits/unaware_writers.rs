@@ -16,10 +16,8 @@ use crate::model::layout::ChangeId;
 use crate::protocol::admin::AdminProblem;
 use crate::runtime::step::StepContext;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::task::Poll;
-
-/// How long the members have to answer a probe.
-const PROBE_MS: u64 = 3_000;
 
 impl MetadataService {
     /// Returns the keyspace whose keys a request would delete, if its writers must learn of that first.
@@ -36,18 +34,18 @@ impl MetadataService {
         self.user_keyspace(name).ok().filter(|entry| !entry.settings.is_restoring())
     }
 
-    /// Probes the members that have not answered since the running time `since_ms`.
+    /// Probes the members until enough of them have answered within this period of the running time, or it ends.
     pub(in crate::cluster::metadata) fn probe_writers(
         &self,
         ctx: &mut StepContext,
         membership: &mut Membership,
         entry: &KeyspaceEntry,
-        since_ms: u64,
+        period_ms: Range<u64>,
     ) -> Poll<Result<(), AdminProblem>> {
         let own = ctx.config.node;
-        let has_answered = |node| node == own || membership.has_answered_since(node, since_ms);
+        let has_answered = |node| node == own || membership.has_answered_since(node, period_ms.start);
         let Some(silent) = self.writers_without(entry, has_answered) else { return Poll::Ready(Ok(())) };
-        if membership.running_ms() < since_ms + PROBE_MS {
+        if membership.running_ms() < period_ms.end {
             let linked: Vec<NodeId> = membership.linked().filter(|node| silent.contains(node)).collect();
             linked.into_iter().for_each(|node| membership.gossip_with(ctx, node));
             return Poll::Pending;

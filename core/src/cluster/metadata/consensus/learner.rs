@@ -149,8 +149,11 @@ impl MetadataService {
     ) {
         let (own, had_keyspaces) = (self.metadata().head, !self.by_id.is_empty());
         if metadata.lacks_a_change_of(self.metadata()) {
+            if self.has_just_noted_fork(ctx, from) {
+                return;
+            }
             // Beyond its history, the member needs this node's entries to detect the fork too.
-            if metadata.relation(own) != Relation::Forked && !self.has_just_noted_fork(ctx, from) {
+            if metadata.relation(own) != Relation::Forked {
                 ctx.send(
                     from,
                     Message::Consensus(ConsensusMessage::Metadata(Box::new(self.metadata().clone()))),

@@ -32,6 +32,8 @@ use std::task::Poll;
 const TIMEOUT_MS: u64 = 8_000;
 /// The timeout of an automatic change request, which the node retries by itself.
 const AUTOMATIC_TIMEOUT_MS: u64 = 2_000;
+/// How long the members have to answer the probe before a drop or truncation.
+const PROBE_MS: u64 = 3_000;
 /// Minimum backoff of a proposer that was outbid. Up to four times as much is added at random.
 const BACKOFF_MS: u64 = 100;
 /// How long a request that found no majority justifies a recovery of the metadata log.
@@ -194,8 +196,11 @@ impl MetadataService {
         else {
             return Poll::Ready(Ok(()));
         };
-        let since_ms = *self.proposals.queue[0].probed_ms.get_or_insert(membership.running_ms());
-        self.probe_writers(ctx, membership, &entry, since_ms)
+        let first = &mut self.proposals.queue[0];
+        // Answers count from the request's arrival, so that one probe serves all that were queued.
+        let since_ms = first.until_ms - TIMEOUT_MS;
+        let until_ms = *first.probed_ms.get_or_insert(membership.running_ms()) + PROBE_MS;
+        self.probe_writers(ctx, membership, &entry, since_ms..until_ms)
     }
 
     fn attempt(
