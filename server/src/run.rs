@@ -27,7 +27,7 @@ use crate::net::tls::Tls;
 use crate::node::boot::boot;
 use crate::node::disk_work::DiskWork;
 use crate::node::driver::{Driver, LoopState, Runtimes, Spans, Stopped};
-use crate::node::inbox::{DriverHandle, Input};
+use crate::node::inbox::{DeletedKey, DriverHandle, Input};
 use crate::node::peers::{self, Credentials, Peers};
 use crate::node::resolve::{self, Plugins};
 use crate::node::store::{self, Commits, CoreFold, Readers};
@@ -36,6 +36,7 @@ use crate::observability::metrics::Metrics;
 use crate::observability::telemetry;
 use crate::observability::traces::{self, Traces};
 use crate::services::all::Services;
+use crate::services::conflicts::removal;
 use crate::services::monitoring::Monitoring;
 use crate::services::shared::Shared;
 use crate::services::throttle::Throttle;
@@ -296,6 +297,7 @@ struct Parts<N: Network> {
     disk_work: Option<Arc<DiskWork>>,
     bulk: peers::Bulk,
     orders: mpsc::UnboundedReceiver<(Ticket, ChunkOrder)>,
+    deleted_keys: mpsc::Receiver<DeletedKey>,
 }
 
 impl<N: Network> Parts<N> {
@@ -349,11 +351,13 @@ impl<N: Network> Parts<N> {
         };
         let (topology, topology_seen) = watch::channel(Arc::new(TopologyReply::default()));
         let (host, (exports, orders)) = (plugins.host(), mpsc::unbounded_channel());
+        let (deleted, deleted_keys) = mpsc::channel(removal::QUEUED_MAX);
         let driver = Driver {
             node,
             db: db.clone(),
             readers,
             exports,
+            deleted,
             verifier,
             plugins,
             directory: Arc::clone(&directory),
@@ -384,6 +388,7 @@ impl<N: Network> Parts<N> {
             driver,
             bulk: peers::Bulk::new(db.clone(), background),
             orders,
+            deleted_keys,
             db,
             disk_work,
         })
@@ -492,6 +497,7 @@ impl<N: Network> Parts<N> {
             disk_work: self.disk_work,
         };
         let services = Services::new(&config, &shared, ids_seed);
+        tokio::spawn(removal::run(Arc::clone(&services.kv), self.deleted_keys));
         let monitoring = Arc::new(Monitoring {
             driver: handle.clone(),
             directory: Arc::clone(&directory),

@@ -109,7 +109,7 @@ async fn conflicts_are_explained_undone_rehearsed_and_watched() {
 }
 
 async fn undo(shell: &Shell) {
-    shell.ok("keyspace create carts --conflict-log 7d --write-back-delay 1ms").await;
+    shell.ok("keyspace create carts --write-back-delay 1ms").await;
     shell.conflict("carts", "ada").await;
     assert!(shell.ok("conflicts list carts").await.starts_with("ada\t2 versions"));
 
@@ -139,7 +139,6 @@ async fn undo(shell: &Shell) {
 async fn resolve_by_hand(shell: &Shell) {
     assert_eq!(shell.json("keyspace create notes --compaction leveled").await["compaction"], "leveled");
     shell.conflict("notes", "ada").await;
-    shell.fails("conflicts log notes", 1, "--conflict-log").await;
     shell.ok("explain notes ada --context-file seen").await;
     shell.ok("put notes ada unseen --blind").await;
     let resolve = "conflicts resolve notes ada --pick 1 --context-file seen";
@@ -148,6 +147,10 @@ async fn resolve_by_hand(shell: &Shell) {
     shell.ok(resolve).await;
     assert_eq!(shell.ok("get notes ada").await, first);
     shell.fails("conflicts resolve notes ada --delete --read-first", 6, "no open conflict").await;
+    let log = shell.ok("conflicts log notes").await;
+    assert!(log.lines().count() == 1 && log.contains("3 versions: resolved by hand"), "{log}");
+    shell.ok("keyspace set notes --conflict-log off").await;
+    shell.fails("conflicts log notes", 1, "--conflict-log").await;
 }
 
 async fn replay_and_rollback(shell: &Shell) {

@@ -45,7 +45,10 @@ pub(super) fn entry_line(entry: &proto::ConflictEntry) -> String {
 
 pub(super) fn entry(entry: &proto::ConflictEntry) -> String {
     let mut rows = vec![
-        row("entry", [format!("{}, policy epoch {}", entry.id, entry.policy_epoch)]),
+        match entry.policy_epoch {
+            0 => row("entry", [entry.id.clone()]),
+            epoch => row("entry", [format!("{}, policy epoch {epoch}", entry.id)]),
+        },
         row("key", [key(&entry.key, &entry.sort_key)]),
     ];
     rows.extend(conflict(&entry.inputs, &entry.ancestors, &entry.answer));

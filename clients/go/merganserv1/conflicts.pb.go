@@ -1163,9 +1163,10 @@ type ConflictEntry struct {
 	// At most 256.
 	Inputs []*KeyVersion `protobuf:"bytes,5,rep,name=inputs,proto3" json:"inputs,omitempty"`
 	// See `ExplainReply.ancestors`.
-	Ancestors     []*CommonAncestor `protobuf:"bytes,6,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
-	Answer        *PolicyAnswer     `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`
-	PolicyEpoch   uint64            `protobuf:"varint,8,opt,name=policy_epoch,json=policyEpoch,proto3" json:"policy_epoch,omitempty"`
+	Ancestors []*CommonAncestor `protobuf:"bytes,6,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	Answer    *PolicyAnswer     `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`
+	// 0 for a resolution by hand.
+	PolicyEpoch   uint64 `protobuf:"varint,8,opt,name=policy_epoch,json=policyEpoch,proto3" json:"policy_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -45,11 +45,12 @@ type ConflictsClient interface {
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
 	// Returns one page of the conflict log (see `KeyspaceSettings.conflict_log_ms`), newest first.
 	Log(ctx context.Context, in *ConflictLogRequest, opts ...grpc.CallOption) (*ConflictLogReply, error)
-	// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired.
+	// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired, or if
+	// its key has since been deleted or has expired.
 	GetEntry(ctx context.Context, in *GetConflictEntryRequest, opts ...grpc.CallOption) (*ConflictEntry, error)
 	// Replaces a logged resolution with one of its inputs. Also requires the `write` right.
 	Undo(ctx context.Context, in *UndoRequest, opts ...grpc.CallOption) (*WriteReply, error)
-	// Replaces the versions that Explain showed. Also requires the `write` right.
+	// Replaces the versions that Explain showed, after logging them. Also requires the `write` right.
 	Resolve(ctx context.Context, in *ResolveRequest, opts ...grpc.CallOption) (*WriteReply, error)
 	// Runs a candidate plugin on one page of the open conflicts, or after those on one page of the logged ones.
 	// In a lattice keyspace, it runs the candidate on one page of the stored states.
@@ -148,11 +149,12 @@ type ConflictsServer interface {
 	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
 	// Returns one page of the conflict log (see `KeyspaceSettings.conflict_log_ms`), newest first.
 	Log(context.Context, *ConflictLogRequest) (*ConflictLogReply, error)
-	// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired.
+	// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired, or if
+	// its key has since been deleted or has expired.
 	GetEntry(context.Context, *GetConflictEntryRequest) (*ConflictEntry, error)
 	// Replaces a logged resolution with one of its inputs. Also requires the `write` right.
 	Undo(context.Context, *UndoRequest) (*WriteReply, error)
-	// Replaces the versions that Explain showed. Also requires the `write` right.
+	// Replaces the versions that Explain showed, after logging them. Also requires the `write` right.
 	Resolve(context.Context, *ResolveRequest) (*WriteReply, error)
 	// Runs a candidate plugin on one page of the open conflicts, or after those on one page of the logged ones.
 	// In a lattice keyspace, it runs the candidate on one page of the stored states.

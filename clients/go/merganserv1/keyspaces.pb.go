@@ -129,8 +129,8 @@ func (Durability) EnumDescriptor() ([]byte, []int) {
 type Merge int32
 
 const (
-	// Means unchanged on update. On create it means WRITE if the policy names a three-way plugin, no write-back
-	// option is given, and the cluster is finalized for protocol 8. Otherwise it means READ.
+	// Means WRITE if the keyspace gets a three-way plugin and had none, no write-back option is given, and the
+	// cluster is finalized for protocol 8. Otherwise it means READ on create, and unchanged on update.
 	Merge_MERGE_UNSPECIFIED Merge = 0
 	// Concurrent puts are stored as siblings, and reads merge them.
 	Merge_MERGE_READ Merge = 1
@@ -382,8 +382,9 @@ type KeyspaceSettings struct {
 	// far; otherwise 0 on create and unchanged on update. Only for `siblings` and `resolver` policies.
 	Ancestors *uint32 `protobuf:"varint,22,opt,name=ancestors,proto3,oneof" json:"ancestors,omitempty"`
 	// How long resolutions and their inputs stay in the conflict log; at most one year. 0 = no log, which also
-	// deletes an existing one. Absent = no log on create, unchanged on update. Logged values outlive a delete of
-	// their key. Only for `siblings` and `resolver` policies.
+	// deletes an existing one. Absent = seven days on create, and when a `siblings` keyspace without a log gets a
+	// resolver; otherwise unchanged. An entry ends earlier if its inputs expire or its key is deleted.
+	// Only for `siblings` and `resolver` policies.
 	ConflictLogMs *uint64 `protobuf:"varint,23,opt,name=conflict_log_ms,json=conflictLogMs,proto3,oneof" json:"conflict_log_ms,omitempty"`
 	// How nodes compact the keyspace's tables. It can be changed at any time.
 	Compaction Compaction `protobuf:"varint,24,opt,name=compaction,proto3,enum=merganser.v1.Compaction" json:"compaction,omitempty"`

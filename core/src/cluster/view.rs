@@ -32,7 +32,12 @@ pub(crate) struct View {
 impl View {
     /// Returns whether the keyspace has a conflict log, and this view of `state` hides one of several versions.
     pub(crate) fn must_be_logged(&self, entry: &KeyspaceEntry, state: &KeyState, now: Millis) -> bool {
-        entry.settings.conflict_log_ms.is_some() && distinct(now, state) > self.siblings.len().max(1)
+        // Such a keyspace shows every value. It hides only deletes, as after each blind put of a deleted key.
+        let keeps_all = entry.settings.policy == Policy::Siblings
+            && entry.settings.delete_semantics == DeleteSemantics::UpdateWins;
+        entry.settings.conflict_log_ms.is_some()
+            && !keeps_all
+            && distinct(now, state) > self.siblings.len().max(1)
     }
 
     /// Returns whether a reader may get this view only once it is in the conflict log. The reader's next put would

@@ -7,7 +7,7 @@ use crate::base::mutant::mutant;
 use crate::base::uptime::Uptime;
 use crate::cluster::membership::{Action, BootInfo, MemberState, MemberView, Membership};
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::Protocol;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::protocol::event::{Effect, Effects, Notice, WriteOp};
 use crate::protocol::message::Message;
 use crate::runtime::step::StepContext;
@@ -85,7 +85,8 @@ impl Node {
         }
         let affected =
             self.metadata_service.all().filter(|entry| factors.contains(self.replica_map(entry).factors()));
-        let keyspaces = affected.take(KEYSPACES_NAMED_MAX).map(|entry| entry.name.clone()).collect();
+        let names = affected.map(|entry| entry.name.clone()).filter(|name| !KeyspaceEntry::is_log_name(name));
+        let keyspaces = names.take(KEYSPACES_NAMED_MAX).collect();
         (!nodes.is_empty()).then_some(Notice::AllReplicasEmpty { nodes, keyspaces })
     }
 

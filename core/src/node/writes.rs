@@ -66,9 +66,9 @@ impl Node {
                         component.write(ctx, components, write, target, destination, needs_state)
                     })
                 }
-                Action::Log { write, keyspace, level, entry } => {
+                Action::Log { write, keyspace, level, ttl_ms, entry } => {
                     self.enter_coordinator(now, effects, |component, ctx, _| {
-                        component.log_merge(ctx, write, &keyspace, level, &entry)
+                        component.log_merge(ctx, write, &keyspace, level, ttl_ms, &entry)
                     })
                 }
                 Action::Mark(target, primaries) => {

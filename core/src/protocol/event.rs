@@ -18,7 +18,7 @@ use crate::model::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedCh
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginFacts};
 use crate::model::presence::{MemberState, RejoinReason, Rival, StandDown};
 use crate::model::request::{Outcome, Request};
-use crate::model::version::Digest;
+use crate::model::version::{Deletion, Digest};
 use crate::protocol::admin::{AdminReply, AdminRequest};
 use crate::protocol::message::Message;
 use bytes::Bytes;
@@ -318,6 +318,15 @@ pub enum Notice {
         key: Bytes,
         /// Why the operand was quarantined.
         reason: String,
+    },
+    /// This node has coordinated a delete that left a key without a value, in a keyspace with a conflict log.
+    Deleted {
+        /// The keyspace name.
+        keyspace: String,
+        /// The key.
+        key: Bytes,
+        /// What the delete removed.
+        deletion: Box<Deletion>,
     },
     /// A plugin call failed. The stored data is unchanged (R7).
     PluginFailed {

@@ -600,8 +600,9 @@ pub struct KeyspaceSettings {
     #[prost(uint32, optional, tag = "22")]
     pub ancestors: ::core::option::Option<u32>,
     /// How long resolutions and their inputs stay in the conflict log; at most one year. 0 = no log, which also
-    /// deletes an existing one. Absent = no log on create, unchanged on update. Logged values outlive a delete of
-    /// their key. Only for `siblings` and `resolver` policies.
+    /// deletes an existing one. Absent = seven days on create, and when a `siblings` keyspace without a log gets a
+    /// resolver; otherwise unchanged. An entry ends earlier if its inputs expire or its key is deleted.
+    /// Only for `siblings` and `resolver` policies.
     #[prost(uint64, optional, tag = "23")]
     pub conflict_log_ms: ::core::option::Option<u64>,
     /// How nodes compact the keyspace's tables. It can be changed at any time.
@@ -830,8 +831,8 @@ impl Durability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Merge {
-    /// Means unchanged on update. On create it means WRITE if the policy names a three-way plugin, no write-back
-    /// option is given, and the cluster is finalized for protocol 8. Otherwise it means READ.
+    /// Means WRITE if the keyspace gets a three-way plugin and had none, no write-back option is given, and the
+    /// cluster is finalized for protocol 8. Otherwise it means READ on create, and unchanged on update.
     Unspecified = 0,
     /// Concurrent puts are stored as siblings, and reads merge them.
     Read = 1,
@@ -10185,6 +10186,7 @@ pub struct ConflictEntry {
     pub ancestors: ::prost::alloc::vec::Vec<CommonAncestor>,
     #[prost(message, optional, tag = "7")]
     pub answer: ::core::option::Option<PolicyAnswer>,
+    /// 0 for a resolution by hand.
     #[prost(uint64, tag = "8")]
     pub policy_epoch: u64,
 }
@@ -10526,7 +10528,8 @@ pub mod conflicts_client {
                 .insert(GrpcMethod::new("merganser.v1.Conflicts", "Log"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired.
+        /// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired, or if
+        /// its key has since been deleted or has expired.
         pub async fn get_entry(
             &mut self,
             request: impl tonic::IntoRequest<super::GetConflictEntryRequest>,
@@ -10570,7 +10573,7 @@ pub mod conflicts_client {
                 .insert(GrpcMethod::new("merganser.v1.Conflicts", "Undo"));
             self.inner.unary(req, path, codec).await
         }
-        /// Replaces the versions that Explain showed. Also requires the `write` right.
+        /// Replaces the versions that Explain showed, after logging them. Also requires the `write` right.
         pub async fn resolve(
             &mut self,
             request: impl tonic::IntoRequest<super::ResolveRequest>,
@@ -10653,7 +10656,8 @@ pub mod conflicts_server {
             tonic::Response<super::ConflictLogReply>,
             tonic::Status,
         >;
-        /// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired.
+        /// Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired, or if
+        /// its key has since been deleted or has expired.
         async fn get_entry(
             &self,
             request: tonic::Request<super::GetConflictEntryRequest>,
@@ -10663,7 +10667,7 @@ pub mod conflicts_server {
             &self,
             request: tonic::Request<super::UndoRequest>,
         ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status>;
-        /// Replaces the versions that Explain showed. Also requires the `write` right.
+        /// Replaces the versions that Explain showed, after logging them. Also requires the `write` right.
         async fn resolve(
             &self,
             request: tonic::Request<super::ResolveRequest>,

@@ -128,7 +128,7 @@ export async function settingsDialog(keyspace, attach) {
   const logField = field(
     "Conflict log",
     log,
-    "Keeps the inputs of each resolution for undo, even after the key is deleted.",
+    "Keeps the inputs of each resolution for undo, until the key is deleted.",
   );
 
   const mergeNow = now?.merge ?? "write";
@@ -146,6 +146,8 @@ export async function settingsDialog(keyspace, attach) {
     "At write, each put is merged before it is stored. At read, they are stored as siblings.",
   );
   const startsMerging = () => !mergeField.hidden && merge.value === "write" && now?.merge !== "write";
+  const startsResolving = () => policyNow === "siblings" && policy.value.startsWith("resolver:");
+  const startsLog = () => !logField.hidden && (!keyspace || startsResolving() || startsMerging());
   let isLogChosen = logNow > 0;
   log.onchange = () => (isLogChosen = true);
 
@@ -157,7 +159,7 @@ export async function settingsDialog(keyspace, attach) {
     readField.hidden = writeField.hidden = r.disabled = w.disabled = isAtomic(policy.value);
     const plugin = plugins.find((it) => policyFor(it) === policy.value);
     mergeField.hidden = plugin?.world !== "three_way";
-    if (!isLogChosen) log.value = `${startsMerging() ? 7 * DAY_MS : 0}`;
+    if (!isLogChosen) log.value = `${startsLog() ? 7 * DAY_MS : 0}`;
     unlawful.view.hidden = policy.value === policyNow || plugin?.law_check?.outcome !== "failed";
   }
   adapt();
@@ -184,8 +186,8 @@ export async function settingsDialog(keyspace, attach) {
         policy: changed(policy.value, policyNow),
         plugin_config: changed(config.view.hidden ? "" : config.get(), configNow),
         merge: mergeField.hidden ? undefined : changed(merge.value, mergeNow),
-        // Merging at write starts a log unless it is turned off explicitly.
-        conflict_log_ms: startsMerging() ? Number(log.value) : changed(logField.hidden ? 0 : Number(log.value), logNow),
+        // Such a change starts a log unless it is turned off explicitly.
+        conflict_log_ms: startsLog() ? Number(log.value) : changed(logField.hidden ? 0 : Number(log.value), logNow),
         copies: copies.chosen(),
         n: changed(Number(n.value), now?.n ?? 0),
         r: r.disabled ? undefined : changed(Number(r.value), now?.r ?? 0),

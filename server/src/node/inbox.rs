@@ -20,6 +20,7 @@ use merganser_core::model::hot_keys::HotKeyView;
 use merganser_core::model::layout::{Layout, Remedy};
 use merganser_core::model::plugin::{PluginAnswer, PluginFacts};
 use merganser_core::model::request::{Outcome, Request};
+use merganser_core::model::version::Deletion;
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, MetadataLogView};
 use merganser_core::protocol::event::{Record, ScanPage, StorageFailure};
 use merganser_core::services::anti_entropy::RepairView;
@@ -114,6 +115,13 @@ impl ReplyTo {
             ReplyTo::Pipeline { outcomes, .. } => outcomes.is_closed(),
         }
     }
+}
+
+/// A key whose delete this node has coordinated, in a keyspace with a conflict log.
+pub(crate) struct DeletedKey {
+    pub(crate) keyspace: String,
+    pub(crate) key: Bytes,
+    pub(crate) deletion: Deletion,
 }
 
 /// The progress of a drain.

@@ -220,3 +220,29 @@ async fn replay_is_reported_and_explained() {
     assert_eq!(explained["ancestors"][0]["kind"], "replayed");
     assert_eq!(explained["answer"]["content"]["value"].as_str().unwrap(), got.body);
 }
+
+#[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
+async fn undo_that_keeps_later_edits_is_not_merged_with_another_undo() {
+    let (_cluster, http, created) = with_document().await;
+    let edited =
+        |title, item: &str| BASE.replace("draft", title).replace(r#""b""#, &format!(r#""b","{item}""#));
+    let (alps, coast) = (edited("Alps", "map"), edited("Coast", "towel"));
+    let context = [("merganser-context", created.context())];
+    http.send("PUT", &key("a"), &context, alps.clone()).await.is(200);
+    let merge = http.send("PUT", &key("a"), &context, coast.clone()).await.is(200).json()["merge"].take();
+    let path = format!("{K}/conflicts/log/{}", merge["log_entry"].as_str().unwrap());
+    let inputs = http.get(&path).await.is(200).json()["inputs"].take();
+    let undo = async |input: usize| {
+        let body = json!({ "input": inputs[input]["dots"][0], "keep_later": true });
+        http.send("POST", &format!("{path}/undo"), &[], body.to_string()).await
+    };
+    for (input, expected) in [(0, &alps), (1, &coast), (0, &alps)] {
+        undo(input).await.is(200);
+        assert_eq!(http.get(&key("a")).await.is(200).body, *expected);
+    }
+    for later in [json!({ "hat": true }), json!({ "title": "Dunes" })] {
+        set(&http, later).await;
+        undo(1).await.refused(412, "changed");
+    }
+}

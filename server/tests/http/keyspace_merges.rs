@@ -33,6 +33,33 @@ async fn new_three_way_keyspaces_merge_at_write() {
 }
 
 #[tokio::test]
+async fn keyspaces_with_conflicts_log_them_unless_that_is_declined() {
+    let (_cluster, http) = node("siblings").await;
+    let (week, delayed) = (7 * 86_400_000, json!({ "policy": "json-merge", "write_back_delay_ms": 1 }));
+    for (method, name, body, merge, log_ms) in [
+        ("PUT", "plain", json!({}), "read", week),
+        ("PUT", "cache", json!({ "policy": "lww" }), "read", 0),
+        ("PUT", "newest", json!({ "policy": "resolver:lww" }), "read", week),
+        ("PUT", "delayed", delayed.clone(), "read", week),
+        ("PATCH", "delayed", json!({ "policy": "json-merge" }), "read", week),
+        ("PATCH", "plain", delayed, "read", week),
+        ("PATCH", "k", json!({ "policy": "json-merge" }), "write", week),
+        ("PATCH", "k", json!({ "conflict_log_ms": 0 }), "write", 0),
+        ("PATCH", "k", json!({ "policy": "text-merge" }), "write", 0),
+        ("PATCH", "k", json!({ "conflict_log_ms": null }), "write", week),
+        ("PATCH", "cache", json!({ "conflict_log_ms": null }), "read", 0),
+        ("PUT", "off", json!({ "conflict_log_ms": 0 }), "read", 0),
+        ("PATCH", "off", json!({ "policy": "resolver:lww" }), "read", week),
+        ("PUT", "declined", json!({}), "read", week),
+        ("PATCH", "declined", json!({ "policy": "json-merge", "conflict_log_ms": 0 }), "write", 0),
+    ] {
+        let reply = send(&http, method, name, body.clone()).await.json();
+        let got = (&reply["settings"]["merge"], &reply["settings"]["conflict_log_ms"]);
+        assert_eq!(got, (&json!(merge), &json!(log_ms)), "{method} {name} {body}: {reply}");
+    }
+}
+
+#[tokio::test]
 async fn plugin_judges_its_configuration() {
     let (_cluster, http) = node("json-merge").await;
     let (good, typo) = (r#"{"rules":{"/tags":"set"}}"#, r#"{"rules":{"/tags":"sett"}}"#);

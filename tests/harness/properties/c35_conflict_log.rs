@@ -1,11 +1,11 @@
-//! C35, conflict log: a resolution has a complete entry before it is stored, and that entry lasts. Unless a node
-//! restarted or counted a miss, so has every resolution that a reader was shown.
+//! C35, conflict log: a resolution has a complete entry before it is stored, and that entry lasts as long as its
+//! inputs. Unless a node restarted or counted a miss, so has every resolution that a reader was shown.
 
 use super::{Check, Violation, violated};
 use crate::exemptions::Exemption;
 use crate::losses::Losses;
 use bytes::Bytes;
-use merganser_core::base::id::{Dot, Millis};
+use merganser_core::base::id::{Dot, KeyspaceId, Millis};
 use merganser_core::base::key;
 use merganser_core::cluster::conflict::{EntryId, INDEX, LogEntry};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The rows that nodes have written to conflict logs. Dots are unique, so the inputs identify a conflict.
 #[derive(Default)]
 pub struct Log {
+    /// The logs that a finalization has started.
+    pub started: BTreeSet<KeyspaceId>,
     indexed: BTreeSet<EntryId>,
     /// The storage keys of part 0 of the complete entries, by their inputs.
     complete: BTreeMap<BTreeSet<Dot>, BTreeSet<Bytes>>,
@@ -21,6 +23,8 @@ pub struct Log {
     shown: BTreeMap<BTreeSet<Dot>, u64>,
     /// The earliest expiry time of each row, by its storage key.
     expiries: BTreeMap<Bytes, Millis>,
+    /// When the last input of an entry expires, by the storage key of its part 0.
+    inputs_expire_at: BTreeMap<Bytes, Millis>,
 }
 
 impl Log {
@@ -44,6 +48,7 @@ impl Log {
             Ok(entry) if self.indexed.contains(&id) => {
                 let inputs = entry.conflict.inputs.iter().flat_map(|input| input.dots.clone()).collect();
                 self.complete.entry(inputs).or_default().insert(storage_key.clone());
+                self.inputs_expire_at.extend(entry.expires_at().map(|at| (storage_key.clone(), at)));
                 Ok(Some(entry))
             }
             entry => violated("C35", format!("part 0 of an entry is written before the rest: {entry:?}"))
@@ -90,12 +95,14 @@ impl Log {
         Ok(())
     }
 
-    /// Checks that the entry of every stored resolution is still on some disk.
+    /// Checks that the entry of every stored resolution is still on some disk, unless all its inputs have expired.
     pub fn check_kept(&self, on_disks: &BTreeSet<Bytes>, latest_clock: Millis) -> Check {
         let has_expired = |row: &Bytes| self.expiries.get(row).is_some_and(|at| *at <= latest_clock);
+        let has_ended = |row: &Bytes| self.inputs_expire_at.get(row).is_some_and(|at| *at <= latest_clock);
         for inputs in &self.stored {
             let rows = &self.complete[inputs];
             if rows.is_disjoint(on_disks)
+                && !rows.iter().any(has_ended)
                 && !Exemption::ExpiredByWrongClock.applies_if(rows.iter().any(has_expired))
             {
                 return violated("C35", format!("the log entry for {inputs:?} was lost"));

@@ -11,6 +11,16 @@ use merganser_core::model::version::{KeyState, Register, Siblings, codec};
 use merganser_core::protocol::event::Record;
 
 impl World {
+    /// Records the logs of the clients' keyspaces that a node knows after an upgrade.
+    pub(super) fn learn_started_logs(&mut self, node: usize) {
+        let Some(process) = self.machines[node].process.as_ref().filter(|_| self.options.upgrade == 1) else {
+            return;
+        };
+        let names = self.first.catalog.keyspaces.keys().map(|name| KeyspaceEntry::log_name(name));
+        let logs = names.filter_map(|name| process.node.catalog().keyspaces.get(&name));
+        self.conflict_log.started.extend(logs.map(|log| log.id));
+    }
+
     /// Checks a state of a key that is not one of the clients' keys, which only a conflict log may have.
     pub(super) fn check_other_state(
         &mut self,
@@ -26,7 +36,7 @@ impl World {
         }
         let mut logs =
             self.first.catalog.keyspaces.values().filter(|it| KeyspaceEntry::is_log_name(&it.name));
-        if !logs.any(|log| log.id == keyspace) {
+        if !logs.any(|log| log.id == keyspace) && !self.conflict_log.started.contains(&keyspace) {
             return violated("C9", format!("a state of a key that no client used: {key:?}"));
         }
         match record.map(codec::state) {

@@ -171,6 +171,7 @@ impl World {
             Notice::OutdatedDiskKept { reason, .. } => self.empty_disk(node, *reason),
             Notice::CatalogChanged => {
                 self.forget_clocks_of_leavers(node);
+                self.learn_started_logs(node);
                 self.check_metadata(node)
             }
             _ => Ok(()),

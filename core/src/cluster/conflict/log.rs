@@ -13,7 +13,7 @@
 //! which makes an entry complete once that part exists.
 
 use super::{Answer, Conflict};
-use crate::base::id::PluginHash;
+use crate::base::id::{Dot, Millis, PluginHash};
 use crate::base::key;
 use crate::base::limits::VALUE_BYTES_MAX;
 use crate::base::wire::{Malformed, Reader, Writer};
@@ -21,6 +21,7 @@ use crate::cluster::view::for_plugin;
 use crate::model::catalog::codec::{put_delete_semantics, read_delete_semantics};
 use crate::model::plugin::{Base, MergeReport, PluginSibling};
 use crate::model::request::SiblingView;
+use crate::model::version::Deletion;
 use crate::protocol::message::forward::{put_optional, put_sibling, read_optional, read_sibling};
 use crate::protocol::message::merge::{put_report, read_report};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -28,6 +29,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// The partition that lists all entries in order of time.
 pub const INDEX: &[u8] = b"index";
 const FORMAT: u8 = 1;
+/// The epoch of an entry that no policy has answered. Those of policies start at 1.
+const BY_HAND: u64 = 0;
 /// No three-way merge nests its bases more deeply.
 const DEPTH_MAX: usize = 65;
 
@@ -79,7 +82,7 @@ impl EntryId {
 pub struct LogEntry {
     /// The inputs.
     pub conflict: Conflict,
-    /// The plugin that answered, or `None` if the delete semantics alone hid a version.
+    /// The plugin that answered, or `None` if a user did, or the delete semantics alone hid a version.
     pub plugin: Option<PluginHash>,
     /// The policy epoch.
     pub epoch: u64,
@@ -90,8 +93,44 @@ pub struct LogEntry {
 }
 
 impl LogEntry {
+    /// Returns the entry of an answer that a user has chosen.
+    pub fn by_hand(conflict: Conflict, answer: Answer) -> LogEntry {
+        LogEntry { conflict, plugin: None, epoch: BY_HAND, answer, report: None }
+    }
+
+    /// Returns whether a user chose the answer.
+    pub fn is_by_hand(&self) -> bool {
+        self.epoch == BY_HAND
+    }
+
+    /// Returns when the last of the input values expires, as their resolution does. `None` if one never expires.
+    pub fn expires_at(&self) -> Option<Millis> {
+        let mut values = self.conflict.inputs.iter().filter(|input| input.content.is_some());
+        values.try_fold(None, |latest, value| Some(latest.max(Some(value.expires_at?))))?
+    }
+
+    /// Returns the time to live of rows that are written at `now`, to a log with this retention.
+    pub fn ttl_ms(&self, retention_ms: u64, now: Millis) -> u64 {
+        // A time to live of 0 would never end.
+        self.expires_at().map_or(retention_ms, |at| at.since(now).min(retention_ms)).max(1)
+    }
+
+    /// Returns whether this delete has seen the entry's inputs, and is not itself the entry's answer.
+    pub fn ends_with(&self, deletion: &Deletion) -> bool {
+        let Deletion { dot: own, seen, replaced, latest } = deletion;
+        let mut dots = self.conflict.inputs.iter().flat_map(|input| &input.dots);
+        let is_answer =
+            self.is_by_hand() && self.answer == Answer::Deleted && dots.any(|dot| replaced.contains(dot));
+        let is_seen = |input: &SiblingView| {
+            // No context has the dot of a merged put or of a retired actor, so only their timestamps can tell.
+            let is_earlier = |dot: &Dot| dot != own && seen.last(dot.actor) == 0 && input.stamp <= *latest;
+            input.dots.iter().all(|dot| seen.contains(*dot) || is_earlier(dot))
+        };
+        !is_answer && self.conflict.inputs.iter().all(is_seen)
+    }
+
     /// Returns the keys and values that store the entry. They must be written from the last to the first.
-    pub(crate) fn rows(&self) -> Vec<(Bytes, Bytes)> {
+    pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
         let Conflict { key, inputs, .. } = &self.conflict;
         let encoded = self.encode();
         let id = EntryId::new(inputs.iter().map(|input| input.stamp.millis).max().unwrap_or(0), &encoded);

@@ -25,7 +25,7 @@ pub const SUBMITTED: Dot = Dot { actor: ActorId(u64::MAX), counter: 1 };
 pub struct Conflict {
     /// The full key, including any sort key.
     pub key: Bytes,
-    /// Two or more different versions in dot order, including any concurrent delete.
+    /// Different versions in dot order, including any concurrent delete. Only an undo that deletes has just one.
     pub inputs: Vec<SiblingView>,
     /// The keyspace's setting, which decides which inputs a plugin gets.
     pub delete_semantics: DeleteSemantics,

@@ -25,7 +25,7 @@ pub const ANCESTORS_MAX: u32 = 32;
 pub const TTL_MS_MAX: u64 = 100 * 365 * 86_400_000;
 /// Maximum write-back delay: one week.
 pub const WRITE_BACK_DELAY_MS_MAX: u32 = 7 * 86_400_000;
-/// The retention of the conflict log that a keyspace gets when it starts to merge at write: one week.
+/// The default retention of a conflict log: one week.
 pub const CONFLICT_LOG_MS_DEFAULT: u64 = 7 * 86_400_000;
 /// Longest retention of a conflict log: one year.
 pub const CONFLICT_LOG_MS_MAX: u64 = 365 * 86_400_000;

@@ -129,6 +129,16 @@ impl Context {
         has_flag(token, ATOMIC)
     }
 
+    /// Returns whether a token covers all versions of a causal state, or `None` if it is malformed. The token is not
+    /// verified.
+    pub fn covers_all(token: &Bytes, state: &KeyState) -> Option<bool> {
+        let KeyState::Causal(siblings) = state else { return None };
+        let mut reader = Reader::new(token.slice(..token.len().checked_sub(MAC_BYTES)?));
+        read_key_id(&mut reader).ok()?;
+        let seen = read_context(reader).ok()?.seen;
+        Some(siblings.visible().all(|entry| siblings.is_seen_in(&seen, entry)))
+    }
+
     /// Returns the writes that a state must have seen to be as new as what the client knows.
     pub fn required(&self) -> DotSet {
         let mut required = self.seen.clone();

@@ -55,6 +55,7 @@ struct Writing {
     /// The name of the log's keyspace.
     log: String,
     level: Level,
+    ttl_ms: u64,
     /// The keys and values that remain to be written. The last is next.
     rows: Vec<(Bytes, Bytes)>,
     deadline: Millis,
@@ -138,9 +139,12 @@ impl Coordinator {
             }
             _ => Level::Keyspace,
         };
-        let Some(mut rows) = resolved.entry().map(|entry| entry.rows()) else {
+        let PreReadResult { target, viewed_at, .. } = &resolved.read;
+        let (Some(entry), Some(retention_ms)) = (resolved.entry(), target.entry.settings.conflict_log_ms)
+        else {
             return self.not_logged(ctx, &resolved);
         };
+        let (mut rows, ttl_ms) = (entry.rows(), entry.ttl_ms(retention_ms, *viewed_at));
         if mutant!(ctx, FirstPartFirst) {
             rows.reverse();
         }
@@ -151,7 +155,7 @@ impl Coordinator {
         }
         let log = KeyspaceEntry::log_name(&resolved.read.target.entry.name);
         let purpose = Purpose::Read(resolved, fingerprint);
-        self.write_next_row(ctx, Writing { purpose, log, level, rows, deadline: ctx.now });
+        self.write_next_row(ctx, Writing { purpose, log, level, ttl_ms, rows, deadline: ctx.now });
     }
 
     /// Starts writing the entry that a put waits for. It needs no rate limit, because it slows down its client.
@@ -161,12 +165,13 @@ impl Coordinator {
         write: OpId,
         keyspace: &str,
         level: Level,
+        ttl_ms: u64,
         entry: &LogEntry,
     ) {
         let rows = entry.rows();
         let id = rows.last().and_then(|(index_key, _)| EntryId::of_sort_key(key::parts(index_key).1));
         let (purpose, log) = (Purpose::Merge(write, id), KeyspaceEntry::log_name(keyspace));
-        self.write_next_row(ctx, Writing { purpose, log, level, rows, deadline: ctx.now });
+        self.write_next_row(ctx, Writing { purpose, log, level, ttl_ms, rows, deadline: ctx.now });
     }
 
     fn resume_waiter(&mut self, Resolved { read, answer, waiter }: Resolved) {
@@ -195,7 +200,7 @@ impl Coordinator {
             content_type: None,
             basis: Basis::Blind,
             request_id,
-            ttl_ms: mutant!(ctx, LogEntryExpiresEarly).then_some(1),
+            ttl_ms: Some(if mutant!(ctx, LogEntryExpiresEarly) { 1 } else { writing.ttl_ms }),
             base: None,
             merge: MergeOptions::default(),
         };

@@ -8,7 +8,7 @@ use crate::model::catalog::{
 use crate::model::plugin::PluginCall;
 use crate::model::request::*;
 use crate::protocol::admin::{AdminReply, AdminRequest};
-use crate::protocol::event::Event;
+use crate::protocol::event::{Event, Notice};
 use crate::protocol::message::Message;
 use crate::scenario::{self, Cluster, MockReply, UNION, named, values};
 use bytes::Bytes;
@@ -300,4 +300,49 @@ fn edits_stay_siblings_until_their_merge_is_logged() {
     assert_eq!(open(&mut cluster), [""; 0]);
     assert_eq!(values(&cluster.get(0, Level::All)), ["a b c d"]);
     assert!(cluster.nodes.iter().any(|node| node.node_services.counters.resolutions_logged > 0));
+}
+
+#[test]
+fn an_entry_expires_with_the_last_of_its_inputs() {
+    for merge_at_write in [false, true] {
+        let mut cluster = logged(Policy::Resolver(named("three-way")));
+        let (merge_at_write, ttl_ms) = (Some(merge_at_write), Some(Some(10_000)));
+        cluster.update(Change { merge_at_write, ttl_ms, ..Change::default() });
+        let base = Basis::Context(cluster.wrote(0, Level::All, "a", Basis::Blind).context);
+        cluster.wrote(0, Level::All, "a b", base.clone());
+        cluster.run_for(3_000);
+        cluster.wrote(0, Level::All, "a c", base);
+        cluster.get(0, Level::All);
+        cluster.run_for(9_000);
+        assert_eq!(log(&mut cluster).len(), 1);
+        cluster.run_for(2_000);
+        assert_eq!(log(&mut cluster).len(), 0);
+    }
+}
+
+#[test]
+fn a_delete_ends_only_the_entries_that_it_has_seen() {
+    let mut cluster = logged(union());
+    let delete = |cluster: &mut Cluster, context: Bytes, id: u8| {
+        let (basis, request_id) = (Basis::Context(context), RequestId([id; 16]));
+        cluster.request(0, Level::All, Operation::Delete { basis, request_id });
+        std::mem::take(&mut cluster.notices).into_iter().find_map(|notice| match notice {
+            Notice::Deleted { deletion, .. } => Some(deletion),
+            _ => None,
+        })
+    };
+    let first = cluster.wrote(0, Level::All, "a", Basis::Blind).context;
+    cluster.wrote(0, Level::All, "b", Basis::Blind);
+    cluster.get(0, Level::All);
+    assert_eq!(delete(&mut cluster, first, 8), None, "b survives");
+    let context = cluster.get(0, Level::All).context;
+    let deletion = delete(&mut cluster, context.clone(), 9).unwrap();
+    let before = log(&mut cluster);
+    assert!(before.len() == 2 && before.iter().all(|entry| entry.ends_with(&deletion)));
+
+    conflict(&mut cluster, "key", ["c", "d"]);
+    cluster.get(0, Level::All);
+    let kept = log(&mut cluster).into_iter().filter(|entry| !entry.ends_with(&deletion));
+    assert_eq!(kept.count(), 1);
+    assert_eq!(delete(&mut cluster, context, 9), None, "a retry deletes nothing");
 }

@@ -97,7 +97,7 @@ pub(crate) enum Action {
     /// Store markers of the local copy for these primaries, because no fallback replica has a hint for them.
     Mark(Target, Vec<NodeId>),
     /// Write an entry to a keyspace's conflict log, then call [`Writes::on_logged`].
-    Log { write: OpId, keyspace: String, level: Level, entry: Box<LogEntry> },
+    Log { write: OpId, keyspace: String, level: Level, ttl_ms: u64, entry: Box<LogEntry> },
 }
 
 /// A client's write that must be routed again, because its key moved to other nodes before anything was

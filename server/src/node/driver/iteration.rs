@@ -10,6 +10,7 @@ use crate::node::store;
 use merganser_core::base::id::{ClientTicket, Millis, Ticket};
 use merganser_core::base::maintenance::Order;
 use merganser_core::base::uptime::Uptime;
+use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::{ChunkFailure, ChunkId, StagedChunk};
 use merganser_core::model::request::{Outcome, Problem, UnresolvedCause};
@@ -30,7 +31,7 @@ impl Driver {
     pub(super) fn handle_input(&mut self, now: Millis, input: Input) {
         match input {
             Input::Client { mut request, reply, at, trace, fails_over } => {
-                self.metrics.requests.add(1);
+                self.metrics.requests.add((!KeyspaceEntry::is_log_name(&request.keyspace)).into());
                 let keyspaces = &self.node.catalog().keyspaces;
                 let exists = |name: &str| keyspaces.contains_key(name);
                 let all = &self.metrics.requests_by_keyspace;

@@ -32,7 +32,7 @@ use crate::cluster::access::Access;
 use crate::cluster::directory::Directory;
 use crate::net::frames::Outgoing;
 use crate::net::outbox::Outbox;
-use crate::node::inbox::{Input, ReplyTo, VerdictTo};
+use crate::node::inbox::{DeletedKey, Input, ReplyTo, VerdictTo};
 use crate::node::resolve::Plugins;
 use crate::node::store::Readers;
 use crate::node::verify::Verifier;
@@ -74,6 +74,8 @@ pub(crate) struct Driver {
     pub(crate) readers: Readers,
     /// Chunks to export. Core has only one in flight at a time.
     pub(crate) exports: mpsc::UnboundedSender<(Ticket, ChunkOrder)>,
+    /// Deleted keys, whose entries are to be removed from their conflict log.
+    pub(crate) deleted: mpsc::Sender<DeletedKey>,
     /// `None` if background threads are not allowed, as in simulations.
     pub(crate) verifier: Option<Verifier>,
     pub(crate) plugins: Plugins,

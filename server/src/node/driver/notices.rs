@@ -2,6 +2,7 @@
 
 use super::Driver;
 use crate::base::restored;
+use crate::node::inbox::DeletedKey;
 use crate::node::store;
 use crate::observability::telemetry::PLUGIN_TARGET;
 use crate::observability::telemetry::keys::{key_hash, redacted};
@@ -26,6 +27,11 @@ impl Driver {
                 "the metadata log has forked; run `merganser cluster recover` through a node on the \
                  side that you want to keep"
             ),
+            Notice::Deleted { keyspace, key, deletion } => {
+                let (keyspace, key, deletion) = (keyspace.clone(), key.clone(), (**deletion).clone());
+                let queued = self.deleted.try_send(DeletedKey { keyspace, key, deletion });
+                m.conflict_log_removals_missed.add(queued.is_err().into());
+            }
             Notice::HintsReplayed { target } => tracing::info!(target = ?target, "hints_home"),
             Notice::ReadRepair { .. } => m.notices_read_repair.add(1),
             Notice::Joined { recognised } => {

@@ -102,6 +102,7 @@ counters! {
     plugin_loads: "Plugins compiled.",
     notices_read_repair: "Read repairs: stale replicas that were sent a newer state.",
     notices_wrote_back: "Conflict resolutions written back by this node as the key's owner.",
+    conflict_log_removals_missed: "Deleted keys whose entries could not be removed from the conflict log. They stay hidden, unless the key is created again before they expire.",
     notices_corrupt_record: "Stored records that were damaged or could not be decoded. Should be 0.",
     notices_range_lost: "Key ranges for which no replica had an intact copy, so keys may be lost. Should be 0.",
     notices_large_context: "Keys whose causal context grew to 32 spans. Should be 0.",

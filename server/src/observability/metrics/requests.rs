@@ -9,6 +9,7 @@
 //! share one series, so that clients cannot exhaust memory.
 
 use super::histogram::{Histogram, MICROS, SIBLINGS};
+use merganser_core::model::catalog::KeyspaceEntry;
 use merganser_core::model::request::{Operation, Outcome, Problem, Request};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -47,6 +48,8 @@ pub(crate) type ByKeyspace = Mutex<BTreeMap<String, Arc<Series>>>;
 pub(crate) struct Requests {
     known: HashMap<String, Arc<Series>>,
     others: Option<Arc<Series>>,
+    /// For the node's own requests to conflict logs. It is not exported.
+    internal: Option<Arc<Series>>,
 }
 
 /// Times one request in flight.
@@ -67,6 +70,9 @@ impl Requests {
     ) -> RequestTimer {
         let series = match self.known.get(&request.keyspace) {
             Some(series) => series,
+            None if KeyspaceEntry::is_log_name(&request.keyspace) => {
+                self.internal.get_or_insert_with(|| series(&ByKeyspace::default(), OTHERS))
+            }
             None if exists(&request.keyspace) && self.known.len() < KEYSPACES_MAX => {
                 let series = series(all, &request.keyspace);
                 self.known.entry(request.keyspace.clone()).or_insert(series)

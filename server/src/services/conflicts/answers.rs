@@ -149,13 +149,15 @@ pub(super) fn of_policy(
     }
 }
 
-pub(super) fn of_entry(LogEntry { conflict, plugin, answer, report, .. }: &LogEntry) -> PolicyAnswer {
+pub(super) fn of_entry(entry: &LogEntry) -> PolicyAnswer {
+    let LogEntry { conflict, plugin, answer, report, .. } = entry;
     match plugin {
         Some(hash) => PolicyAnswer {
             plugin_hash: Bytes::copy_from_slice(&hash.0),
             report: report.clone().map(convert::report),
             ..of(answer, plugin_reason(conflict, answer))
         },
+        None if entry.is_by_hand() => of(answer, "resolved by hand"),
         None => of(answer, policy_reason(answer)),
     }
 }

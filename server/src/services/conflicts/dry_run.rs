@@ -201,7 +201,7 @@ impl Position {
                 self.page = found.next.unwrap_or_default();
             }
             1 if log::why_none(&keyspace.entry).is_none() => {
-                let (ids, next) = log::ids(keyspace, None, page, LISTED).await?;
+                let (ids, next) = log::ids(log::Rows::ForCall(keyspace), None, page, LISTED).await?;
                 self.entries = ids.iter().map(|id| Bytes::copy_from_slice(&id.0)).collect();
                 self.page = next;
             }
@@ -227,7 +227,7 @@ impl Case {
 
     async fn logged(keyspace: &Keyspace<'_>, id: &Bytes) -> Result<Case, Status> {
         let Some(id) = EntryId::of_sort_key(id) else { return Ok(Case::Expired) };
-        Ok(log::read(keyspace, id, None)
+        Ok(log::read(keyspace, id, None, log::KeyCheck::Here)
             .await?
             .map_or(Case::Expired, |entry| Case::Logged(id, Box::new(entry))))
     }

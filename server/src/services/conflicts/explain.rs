@@ -27,16 +27,20 @@ pub(super) async fn explain(
     let logged = log::page(
         keyspace,
         v1::ConflictLogRequest { key: key.clone(), limit: ENTRIES_MAX, ..Default::default() },
+        log::KeyCheck::ByCaller,
     );
     let (found, logged) = tokio::join!(keyspace.inspect(key.clone()), logged);
     let found = found?;
-    let (entries, log_note) = match (logged, log::why_none(&keyspace.entry)) {
+    let (mut entries, log_note) = match (logged, log::why_none(&keyspace.entry)) {
         (Ok(page), _) => (page.entries, String::new()),
         (_, Some(why)) => (Vec::new(), why.into()),
         (Err(status), None) => {
             (Vec::new(), format!("the conflict log could not be read: {}", status.message()))
         }
     };
+    if !found.joined.is_live(found.viewed_at) {
+        entries.retain(|entry| entry.answer.as_ref().is_some_and(|answer| answer.kind() == Kind::Deleted));
+    }
     let (host, directory) = (Arc::clone(&keyspace.shared().host), Arc::clone(&keyspace.shared().directory));
     let explained = move || {
         let (entry, live) = (&found.entry, found.joined.live_at(found.viewed_at));

@@ -1,6 +1,8 @@
 //! Computes the value of an undo that keeps later edits.
 //!
 //! The undo is treated as an edit from the logged answer to the chosen input, and is merged with the current value.
+//! That is wrong after an undo to another input: each undo removes what only the other input has, so their merge would
+//! have the edits of neither.
 
 use super::answers::{self, Plugin};
 use super::keyspace::Keyspace;
@@ -25,6 +27,9 @@ pub(super) async fn merge(
     };
     let (host, entry) = (Arc::clone(&keyspace.shared().host), Arc::clone(&found.entry));
     let (key, joined, now) = (logged.conflict.key.clone(), found.joined.clone(), found.viewed_at);
+    let others = logged.conflict.inputs.iter().filter(|other| other.dots != input.dots);
+    let others: Vec<_> =
+        others.filter(|other| other.content.as_ref().is_some_and(|it| *it != value)).cloned().collect();
     let compute = move || {
         let plugin = entry.settings.policy.plugin().map(|plugin| Plugin::attached(&host, plugin, &entry));
         let Some(plugin) = plugin.transpose()?.filter(Plugin::is_three_way) else {
@@ -41,13 +46,27 @@ pub(super) async fn merge(
             };
             current.content = Some(resolved.value);
         }
+        let expires_at = live.values_expire_at();
+        if others.iter().any(|other| other.content == current.content) {
+            // Nothing but the other undo has been written since.
+            return Ok(Ok(SiblingView { expires_at, ..input }));
+        }
         let stamp = Stamp { millis: now.0.max(current.stamp.millis + 1), logical: 0 };
-        let (answer, _) = plugin.resolve(&Conflict {
-            key,
-            inputs: vec![current.clone(), SiblingView { dots: vec![SUBMITTED], stamp, ..input }],
-            delete_semantics: entry.settings.delete_semantics,
-            bases: vec![Base::Value { value, content_type }],
-        })?;
+        let undo_to = |version: SiblingView| {
+            plugin.resolve(&Conflict {
+                key: key.clone(),
+                inputs: vec![current.clone(), SiblingView { dots: vec![SUBMITTED], stamp, ..version }],
+                delete_semantics: entry.settings.delete_semantics,
+                bases: vec![Base::Value { value: value.clone(), content_type: content_type.clone() }],
+            })
+        };
+        for other in others.into_iter().filter(|_| !may_discard) {
+            let undone = undo_to(other)?.0.report.unwrap_or_default().coincided;
+            if !undone.is_empty() {
+                return Ok(Err(format!("later writes brought back another input at {undone:?}")));
+            }
+        }
+        let (answer, _) = undo_to(input)?;
         let Some(merged) = answer.content else { return Ok(Err(answer.reason)) };
         let report = answer.report.unwrap_or_default();
         if !may_discard && report.unknown {
@@ -56,7 +75,7 @@ pub(super) async fn merge(
         if !may_discard && !report.discarded.is_empty() {
             return Ok(Err(format!("later edits also changed {:?}", report.discarded)));
         }
-        Ok(Ok(SiblingView { content: Some(merged.value), expires_at: live.values_expire_at(), ..current }))
+        Ok(Ok(SiblingView { content: Some(merged.value), expires_at, ..current }))
     };
     keyspace.compute(compute).await
 }

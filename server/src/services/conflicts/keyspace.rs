@@ -137,21 +137,31 @@ impl<'a> Keyspace<'a> {
         }
     }
 
-    /// Runs `work` on a low-priority thread, so that other requests do not wait for it.
+    /// Runs `work` in the background, so that other requests do not wait for it.
     pub(super) async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let (done, outcome) = oneshot::channel();
         let permit = Arc::clone(&self.permit);
-        // If the thread does not start or panics, `done` is dropped.
-        let _ = std::thread::Builder::new().name("conflicts".into()).spawn(move || {
-            niceness::lower_thread_priority();
-            let _ = done.send(work());
-            drop(permit);
-        });
-        outcome.await.map_err(|_| Status::internal("the thread of this call failed"))?
+        in_background(move || {
+            let _permit = permit;
+            work()
+        })
+        .await?
     }
+}
+
+/// Runs `work` on a low-priority thread.
+pub(super) async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let (done, outcome) = oneshot::channel();
+    // If the thread does not start or panics, `done` is dropped.
+    let _ = std::thread::Builder::new().name("conflicts".into()).spawn(move || {
+        niceness::lower_thread_priority();
+        let _ = done.send(work());
+    });
+    outcome.await.map_err(|_| Status::internal("the thread of this call failed"))
 }
 
 pub(super) fn unexpected() -> Status {

@@ -1,17 +1,22 @@
-//! Reads a keyspace's conflict log from the hidden keyspace in which core stores it.
+//! Reads and changes a keyspace's conflict log, in the hidden keyspace in which core stores it.
 //!
 //! A page token is the id of the last entry seen. An entry whose parts are not all there is still being written or
-//! is expiring, and is skipped.
+//! is expiring, and is skipped. So is one whose inputs have expired, or whose key has no value for another reason than
+//! the entry's own answer. That holds whether or not `removal` has reached it.
 
 use super::answers;
-use super::keyspace::{Keyspace, unexpected};
+use super::keyspace::{Keyspace, in_background, unexpected};
 use super::messages::{self, Writers};
+use crate::services::kv::KvService;
 use crate::services::messages::problem;
 use bytes::Bytes;
+use merganser_core::base::id::{Millis, RequestId};
 use merganser_core::base::key::{self, SortRange};
-use merganser_core::cluster::conflict::{self, EntryId, LogEntry};
+use merganser_core::cluster::conflict::{self, Answer, EntryId, LogEntry};
 use merganser_core::model::catalog::{KeyspaceEntry, Policy};
-use merganser_core::model::request::{Operation, Outcome, Scan, Want};
+use merganser_core::model::request::{
+    Basis, Level, MergeOptions, Operation, Outcome, Request, Scan, Sloppiness, Want,
+};
 use merganser_proto::v1;
 use prost::Message;
 use std::time::Duration;
@@ -25,6 +30,53 @@ const PAGE_BYTES: usize = 256 << 10;
 const PAGE_TIME: Duration = Duration::from_secs(2);
 /// The length to which a page truncates values.
 const PREVIEW_BYTES: usize = 128;
+
+/// The rows of one log, and on whose behalf they are used.
+#[derive(Clone, Copy)]
+pub(super) enum Rows<'a> {
+    ForCall(&'a Keyspace<'a>),
+    ForNode { kv: &'a KvService, keyspace: &'a str },
+}
+
+impl Rows<'_> {
+    async fn perform(self, key: Bytes, operation: Operation) -> Result<Outcome, Status> {
+        let (shared, name) = match self {
+            Rows::ForCall(keyspace) => {
+                if let Some(why) = why_none(&keyspace.entry) {
+                    return Err(problem::invalid("keyspace", why));
+                }
+                let name = KeyspaceEntry::log_name(&keyspace.entry.name);
+                return keyspace.request(&name, key, None, operation).await;
+            }
+            Rows::ForNode { kv, keyspace } => (&kv.shared, KeyspaceEntry::log_name(keyspace)),
+        };
+        let request = Request {
+            sloppiness: Sloppiness::Keyspace,
+            ..Request::strict(name, key, Level::Keyspace, operation)
+        };
+        let asked = shared.driver.request(request, std::time::Instant::now(), None, false);
+        match asked.await.ok_or_else(problem::node_stopping)? {
+            Outcome::Failed(why) => Err(problem::status(problem::of(&why, &shared.directory))),
+            outcome => Ok(outcome),
+        }
+    }
+
+    fn new_request_id(self) -> RequestId {
+        let kv = match self {
+            Rows::ForCall(keyspace) => keyspace.kv,
+            Rows::ForNode { kv, .. } => kv,
+        };
+        kv.ids.of_user(None).of(&Bytes::new()).expect("an empty id is replaced by a new one")
+    }
+}
+
+/// Who leaves out the entries of keys without a value.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum KeyCheck {
+    /// Each entry's key is read, which also repairs it.
+    Here,
+    ByCaller,
+}
 
 pub(super) fn id_text(id: EntryId) -> String {
     hex::encode(id.0)
@@ -55,6 +107,7 @@ pub(super) fn why_none(entry: &KeyspaceEntry) -> Option<&'static str> {
 pub(super) async fn page(
     keyspace: &Keyspace<'_>,
     request: v1::ConflictLogRequest,
+    check: KeyCheck,
 ) -> Result<v1::ConflictLogReply, Status> {
     let limit = match request.limit {
         0 => ENTRIES_DEFAULT,
@@ -63,10 +116,10 @@ pub(super) async fn page(
     };
     let key = Some(keyspace.key(request.key, &request.sort_key)?).filter(|key| !key.is_empty());
     let until = Instant::now() + PAGE_TIME;
-    let (ids, next) = ids(keyspace, key.as_ref(), request.page, limit).await?;
+    let (ids, next) = ids(Rows::ForCall(keyspace), key.as_ref(), request.page, limit).await?;
     let mut reply = v1::ConflictLogReply { entries: Vec::new(), next };
     for id in ids {
-        if let Some(entry) = read(keyspace, id, key.clone()).await? {
+        if let Some(entry) = read(keyspace, id, key.clone(), check).await? {
             let mut entry = message(id, &entry, &Writers::default());
             let inputs = entry.inputs.iter_mut().flat_map(|input| &mut input.content);
             let answer = entry.answer.iter_mut().flat_map(|answer| &mut answer.content);
@@ -115,7 +168,7 @@ fn message(id: EntryId, entry: &LogEntry, writers: &Writers) -> v1::ConflictEntr
 
 /// Returns ids below `before`, newest first, and the `before` of the next page, which is empty at the end.
 pub(super) async fn ids(
-    keyspace: &Keyspace<'_>,
+    log: Rows<'_>,
     key: Option<&Bytes>,
     before: Bytes,
     limit: u32,
@@ -130,7 +183,7 @@ pub(super) async fn ids(
         limit,
         ..Scan::default()
     };
-    let Outcome::Scanned(page) = request(keyspace, partition, Operation::Scan(scan)).await? else {
+    let Outcome::Scanned(page) = log.perform(partition, Operation::Scan(scan)).await? else {
         return Err(unexpected());
     };
     let mut ids: Vec<_> =
@@ -143,9 +196,9 @@ pub(super) async fn ids(
 
 /// Like [`read`], but a missing entry is an error.
 pub(super) async fn require(keyspace: &Keyspace<'_>, id: EntryId) -> Result<LogEntry, Status> {
-    read(keyspace, id, None).await?.ok_or_else(|| {
+    read(keyspace, id, None, KeyCheck::Here).await?.ok_or_else(|| {
         let message = format!(
-            "the conflict log of {} has no entry {}; it may have expired",
+            "the conflict log of {} has no entry {}; it may have expired, or its key may have been deleted",
             keyspace.entry.name,
             id_text(id)
         );
@@ -153,39 +206,86 @@ pub(super) async fn require(keyspace: &Keyspace<'_>, id: EntryId) -> Result<LogE
     })
 }
 
-/// Reads an entry. Without `key`, looks it up in the index.
+/// Reads an entry that clients may see. Without `key`, looks it up in the index.
 pub(super) async fn read(
     keyspace: &Keyspace<'_>,
+    id: EntryId,
+    key: Option<Bytes>,
+    check: KeyCheck,
+) -> Result<Option<LogEntry>, Status> {
+    let Some(entry) = stored(Rows::ForCall(keyspace), id, key).await? else { return Ok(None) };
+    if entry.expires_at().is_some_and(|at| at <= keyspace.shared().wall_clock.wall()) {
+        return Ok(None);
+    }
+    if check == KeyCheck::ByCaller || entry.answer == Answer::Deleted {
+        return Ok(Some(entry));
+    }
+    // This calls no plugin, and so logs nothing.
+    let get = Operation::Get { want: Want::State, at_least: Vec::new() };
+    match keyspace.request(&keyspace.entry.name, entry.conflict.key.clone(), None, get).await? {
+        Outcome::Got(reply) => Ok((!reply.siblings.is_empty()).then_some(entry)),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Reads an entry, whatever has become of its key. Without `key`, looks it up in the index.
+pub(super) async fn stored(
+    log: Rows<'_>,
     id: EntryId,
     mut key: Option<Bytes>,
 ) -> Result<Option<LogEntry>, Status> {
     if key.is_none() {
-        key = row(keyspace, id.index_key()).await?;
+        key = row(log, id.index_key()).await?;
     }
     let Some(key) = key else { return Ok(None) };
     let malformed = |error| Status::data_loss(format!("entry {} of the conflict log: {error}", id_text(id)));
-    let Some(first) = row(keyspace, id.part_key(&key, 0)).await? else { return Ok(None) };
+    let Some(first) = row(log, id.part_key(&key, 0)).await? else { return Ok(None) };
     let count = LogEntry::part_count(&first).map_err(malformed)?;
     let mut parts = vec![first];
     for number in 1..count {
-        let Some(part) = row(keyspace, id.part_key(&key, number)).await? else { return Ok(None) };
+        let Some(part) = row(log, id.part_key(&key, number)).await? else { return Ok(None) };
         parts.push(part);
     }
-    let decode = move || Ok(LogEntry::decode(id, &parts));
-    let decoded = if count > 1 { keyspace.compute(decode).await } else { decode() };
-    decoded?.map(Some).map_err(malformed)
+    let decode = move || LogEntry::decode(id, &parts);
+    let decoded = if count > 1 { in_background(decode).await? } else { decode() };
+    decoded.map(Some).map_err(malformed)
 }
 
-async fn row(keyspace: &Keyspace<'_>, key: Bytes) -> Result<Option<Bytes>, Status> {
-    match request(keyspace, key, Operation::Get { want: Want::Resolved, at_least: Vec::new() }).await? {
+async fn row(log: Rows<'_>, key: Bytes) -> Result<Option<Bytes>, Status> {
+    match log.perform(key, Operation::Get { want: Want::Resolved, at_least: Vec::new() }).await? {
         Outcome::Got(mut reply) => Ok(reply.siblings.pop().and_then(|row| row.content)),
         _ => Err(unexpected()),
     }
 }
 
-async fn request(keyspace: &Keyspace<'_>, key: Bytes, operation: Operation) -> Result<Outcome, Status> {
-    if let Some(why) = why_none(&keyspace.entry) {
-        return Err(problem::invalid("keyspace", why));
+/// Writes an entry at this quorum, if the keyspace has a log.
+pub(super) async fn write(
+    keyspace: &Keyspace<'_>,
+    entry: &LogEntry,
+    quorum: Option<v1::Quorum>,
+    now: Millis,
+) -> Result<(), Status> {
+    let Some(retention_ms) = keyspace.entry.settings.conflict_log_ms else { return Ok(()) };
+    let (name, ttl_ms) = (KeyspaceEntry::log_name(&keyspace.entry.name), entry.ttl_ms(retention_ms, now));
+    for (key, value) in entry.rows().into_iter().rev() {
+        let put = Operation::Put {
+            value,
+            content_type: None,
+            basis: Basis::Blind,
+            request_id: Rows::ForCall(keyspace).new_request_id(),
+            ttl_ms: Some(ttl_ms),
+            base: None,
+            merge: MergeOptions::default(),
+        };
+        keyspace.request(&name, key, quorum, put).await?;
     }
-    keyspace.request(&KeyspaceEntry::log_name(&keyspace.entry.name), key, None, operation).await
+    Ok(())
+}
+
+/// Deletes the rows of an entry.
+pub(super) async fn remove(log: Rows<'_>, entry: &LogEntry) -> Result<(), Status> {
+    for (key, _) in entry.rows() {
+        log.perform(key, Operation::Delete { basis: Basis::Blind, request_id: log.new_request_id() }).await?;
+    }
+    Ok(())
 }

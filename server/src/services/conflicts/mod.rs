@@ -12,6 +12,7 @@ mod keyspace;
 mod lattice_change;
 mod log;
 mod messages;
+pub(crate) mod removal;
 mod settle;
 mod states;
 
@@ -99,7 +100,7 @@ impl Conflicts for ConflictsService {
         call: Request<v1::ConflictLogRequest>,
     ) -> Result<Response<v1::ConflictLogReply>, Status> {
         let keyspace = self.admit(&call, &call.get_ref().keyspace, None).await?;
-        log::page(&keyspace, call.into_inner()).await.map(Response::new)
+        log::page(&keyspace, call.into_inner(), log::KeyCheck::Here).await.map(Response::new)
     }
 
     async fn get_entry(

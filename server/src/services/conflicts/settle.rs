@@ -3,20 +3,22 @@
 //! Both write a new version, because replicas would drop one under a dot that they have seen. The write is
 //! conditional, so it replaces only what was examined. It repeats the chosen version's time of expiry, so that a
 //! value never outlives what its writer asked for unless the request says so.
+//!
+//! A resolution is logged before it is stored, and so is an undo that deletes the key. Both can therefore be undone.
 
 use super::keyspace::{Keyspace, unexpected};
-use super::{answers, keep_later, log, messages};
+use super::{RETRY_AFTER_MS, answers, keep_later, log, messages};
 use crate::services::messages::problem::problem_of;
 use crate::services::messages::{convert, problem};
 use bytes::Bytes;
 use merganser_core::base::id::{Dot, Millis, RequestId};
-use merganser_core::cluster::conflict::{self, Answer, EntryId, LogEntry, SUBMITTED};
+use merganser_core::cluster::conflict::{self, Answer, Conflict, EntryId, LogEntry, SUBMITTED};
 use merganser_core::model::request::{
     Basis, Inspection, MergeOptions, Operation, Outcome, Problem, SiblingView,
 };
-use merganser_core::model::version::{KeyState, Version};
+use merganser_core::model::version::{Context, KeyState, Version};
 use merganser_proto::v1::{self, problem::Detail, resolve_request::Choice};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// How often an undo starts again because the key changed meanwhile, as when the resolution is just being stored.
 const RESTARTS_MAX: usize = 2;
@@ -28,6 +30,8 @@ struct Write<'a> {
     request_id: RequestId,
     quorum: Option<v1::Quorum>,
     ttl_ms: Option<u64>,
+    /// What the write replaces, if it must be logged.
+    inputs: Option<Conflict>,
 }
 
 pub(super) async fn undo(
@@ -38,12 +42,13 @@ pub(super) async fn undo(
     let request_id = keyspace.ids.of(&request.request_id).map_err(|problem| keyspace.status(&problem))?;
     let entry = log::require(keyspace, id).await?;
     let input = chosen_input(&entry, request.input)?;
-    let write = Write {
+    let mut write = Write {
         keyspace,
         key: entry.conflict.key.clone(),
         request_id,
         quorum: request.write,
         ttl_ms: request.ttl_ms,
+        inputs: None,
     };
     let mut restarts = 0..RESTARTS_MAX;
     loop {
@@ -76,6 +81,13 @@ pub(super) async fn undo(
         } else {
             Basis::Unchanged(found.context.clone())
         };
+        let deletes = input.content.is_none() && found.joined.is_live(found.viewed_at);
+        write.inputs = (deletes && write.first_attempt(&found).is_none()).then(|| Conflict {
+            key: write.key.clone(),
+            inputs: conflict::versions(&found.entry, &write.key, &found.joined.live_at(found.viewed_at)),
+            delete_semantics: found.entry.settings.delete_semantics,
+            bases: Vec::new(),
+        });
         match write.version(&version, basis, found.viewed_at).await {
             Err(status)
                 if matches!(problem_of(&status).detail, Some(Detail::Changed(_)))
@@ -108,14 +120,17 @@ fn was_written_since(entry: &LogEntry, chosen: &SiblingView, found: &Inspection)
     }
     let is_input = |dot: &Dot| entry.conflict.inputs.iter().any(|input| input.dots.contains(dot));
     let is_expired = |version: &Version| version.is_expired(found.viewed_at);
-    // The result of a merge at write is stored as an ordinary put, so only its value identifies it.
-    let is_merged_put = |version: &Version| {
-        is_input(&SUBMITTED)
-            && matches!(&entry.answer, Answer::Value { value, .. } if version.content.value() == Some(value))
+    // The result of a merge at write or of a user's choice is an ordinary write, so only its value identifies it.
+    let is_answer = |version: &Version| {
+        (is_input(&SUBMITTED) || entry.is_by_hand())
+            && match &entry.answer {
+                Answer::Value { value, .. } => version.content.value() == Some(value),
+                Answer::Deleted | Answer::Siblings => version.content.value().is_none(),
+            }
     };
     let is_expected = |(dot, version): &(Dot, Version)| {
         is_input(dot)
-            || is_merged_put(version)
+            || is_answer(version)
             || version.receipt.as_ref().is_some_and(|receipt| receipt.merged_from.iter().all(is_input))
             || !is_expired(version)
                 && version.content.value() == chosen.content.as_ref()
@@ -147,12 +162,23 @@ pub(super) async fn resolve(
     if !request.content_type.is_empty() && !matches!(request.choice, Some(Choice::Value(_))) {
         return Err(problem::invalid("content_type", "applies only to a new value"));
     }
-    let write = Write { keyspace, key, request_id, quorum: request.write, ttl_ms: request.ttl_ms };
+    let mut write =
+        Write { keyspace, key, request_id, quorum: request.write, ttl_ms: request.ttl_ms, inputs: None };
     if let Some(reply) = write.overtaken(&found) {
         return Ok(reply);
     }
-    let (basis, now) = (Basis::Unchanged(request.context), found.viewed_at);
+    let now = found.viewed_at;
     let live = found.joined.live_at(now);
+    // Core checks the context too, but a refused write should leave no entry.
+    match Context::covers_all(&request.context, &live).filter(|_| write.first_attempt(&found).is_none()) {
+        Some(true) => write.inputs = Conflict::of(&found.entry, write.key.clone(), &live),
+        Some(false) => {
+            let context = found.context.clone();
+            return Err(keyspace.status(&Problem::Changed { context, is_conclusive: false }));
+        }
+        None => {}
+    }
+    let basis = Basis::Unchanged(request.context);
     let versions = conflict::versions(&found.entry, &write.key, &live);
     match request.choice {
         Some(Choice::Pick(dot)) => {
@@ -176,18 +202,21 @@ pub(super) async fn resolve(
                 write.ttl_ms
             };
             write
-                .send(Operation::Put {
-                    value,
-                    content_type,
-                    basis,
-                    request_id,
-                    ttl_ms,
-                    base: None,
-                    merge: MergeOptions::default(),
-                })
+                .send(
+                    Operation::Put {
+                        value,
+                        content_type,
+                        basis,
+                        request_id,
+                        ttl_ms,
+                        base: None,
+                        merge: MergeOptions::default(),
+                    },
+                    now,
+                )
                 .await
         }
-        Some(Choice::Delete(true)) => write.send(Operation::Delete { basis, request_id }).await,
+        Some(Choice::Delete(true)) => write.send(Operation::Delete { basis, request_id }, now).await,
         Some(Choice::Delete(false)) | None => {
             Err(problem::invalid("choice", "must be `pick`, `value` or `delete`"))
         }
@@ -220,18 +249,21 @@ impl Write<'_> {
     ) -> Result<v1::WriteReply, Status> {
         let (request_id, content_type) = (self.request_id, version.content_type.clone());
         let Some(value) = version.content.clone() else {
-            return self.send(Operation::Delete { basis, request_id }).await;
+            return self.send(Operation::Delete { basis, request_id }, now).await;
         };
         let ttl_ms = Some(self.ttl_ms(version.expires_at, now)?);
-        self.send(Operation::Put {
-            value,
-            content_type,
-            basis,
-            request_id,
-            ttl_ms,
-            base: None,
-            merge: MergeOptions::default(),
-        })
+        self.send(
+            Operation::Put {
+                value,
+                content_type,
+                basis,
+                request_id,
+                ttl_ms,
+                base: None,
+                merge: MergeOptions::default(),
+            },
+            now,
+        )
         .await
     }
 
@@ -247,15 +279,37 @@ impl Write<'_> {
         }
     }
 
-    async fn send(&self, operation: Operation) -> Result<v1::WriteReply, Status> {
-        match self
-            .keyspace
-            .request(&self.keyspace.entry.name, self.key.clone(), self.quorum, operation)
-            .await?
-        {
-            Outcome::Wrote(reply) => Ok(convert::wrote(reply, &self.keyspace.shared().directory)),
-            _ => Err(unexpected()),
+    /// Logs the inputs, if there are any, and then writes.
+    async fn send(&self, operation: Operation, now: Millis) -> Result<v1::WriteReply, Status> {
+        let Write { keyspace, key, quorum, .. } = self;
+        let answer = match operation.clone() {
+            Operation::Put { value, content_type, .. } => Answer::Value { value, content_type },
+            _ => Answer::Deleted,
+        };
+        let entry = self.inputs.clone().map(|inputs| LogEntry::by_hand(inputs, answer));
+        if let Some(entry) = &entry {
+            log::write(keyspace, entry, *quorum, now).await.map_err(not_logged)?;
         }
+        match (keyspace.request(&keyspace.entry.name, key.clone(), *quorum, operation).await, entry) {
+            (Ok(Outcome::Wrote(reply)), _) => Ok(convert::wrote(reply, &keyspace.shared().directory)),
+            (Ok(_), _) => Err(unexpected()),
+            // No attempt can store this answer. If its entry stays, it is merely useless.
+            (Err(status), Some(entry)) if status.code() == Code::InvalidArgument => {
+                let _ = log::remove(log::Rows::ForCall(keyspace), &entry).await;
+                Err(status)
+            }
+            (Err(status), _) => Err(status),
+        }
+    }
+}
+
+/// Returns the failure of a write whose entry could not be logged. The key is unchanged, even if the entry is uncertain.
+fn not_logged(status: Status) -> Status {
+    match problem_of(&status).detail {
+        Some(Detail::Uncertain(_)) => {
+            problem::overloaded("the conflict log could not be written; nothing was done", RETRY_AFTER_MS)
+        }
+        _ => status,
     }
 }
 

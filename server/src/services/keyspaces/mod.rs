@@ -17,8 +17,7 @@ use crate::services::shared::Shared;
 use bytes::Bytes;
 use merganser_core::base::ring::ReplicationFactor;
 use merganser_core::model::catalog::{
-    ANCESTORS_DEFAULT, Change, Compaction, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Protocol,
-    Right, Settings,
+    ANCESTORS_DEFAULT, Change, Compaction, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
 };
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, KeyspaceView};
 use merganser_core::protocol::event::Durability;
@@ -150,12 +149,10 @@ impl KeyspacesService {
             // R and W that were not given follow N.
             (base.n, base.r, base.w) = (n, n / 2 + 1, n / 2 + 1);
         }
+        base.conflict_log_ms = self.default_conflict_log(&base.policy).await?;
         if self.is_three_way(&base.policy).await? {
             base.ancestors = ANCESTORS_DEFAULT;
-            // Whoever configures write-back expects siblings to be stored.
-            if change.write_back_delay_ms.is_none() && self.0.coming_protocol().await? >= Protocol::V8 {
-                change.merge_at_write.get_or_insert(true);
-            }
+            self.merge_at_write_by_default(&mut change).await?;
         } else if change.merge_at_write == Some(true) {
             return Err(policy::needs_three_way());
         }
@@ -282,7 +279,8 @@ fn reset_fields(change: &mut Change, names: &[String]) -> Result<(), Status> {
             "key_rate_max" => set(&mut change.key_rate_max, default.key_rate_max),
             "on_unvalidated" => set(&mut change.on_unvalidated, default.on_unvalidated),
             "ancestors" => set(&mut change.ancestors, default.ancestors),
-            "conflict_log_ms" => set(&mut change.conflict_log_ms, default.conflict_log_ms),
+            // Its default depends on the policy; see `add_defaults`.
+            "conflict_log_ms" => {}
             "change_feed_ms" => set(&mut change.change_feed_ms, default.change_feed_ms),
             "compaction" => set(&mut change.compaction, default.compaction),
             other => {
@@ -434,6 +432,8 @@ impl Keyspaces for KeyspacesService {
             change.rollback = rollback;
             change.force_lattice_change = force_lattice_change;
             change.forget_former_plugins = forget_former_plugins;
+            let resets_log = reset.iter().any(|name| name == "conflict_log_ms");
+            self.add_defaults(&requester, &name, &mut change, resets_log).await?;
             self.check_update(&requester, &name, &change).await?;
             if let Some(checked) = self.check_lattice_change(headers, &name, &change).await? {
                 // The check holds only for the module that was attached then.

@@ -9,9 +9,10 @@ use crate::services::plugin_config;
 use crate::services::plugins::needs_protocol;
 use merganser_core::base::id::PluginHash;
 use merganser_core::model::catalog::{
-    Change, KeyspaceEntry, PluginRef, Policy, Protocol, Revision, Settings,
+    CONFLICT_LOG_MS_DEFAULT, Change, KeyspaceEntry, PluginRef, Policy, Protocol, Revision, Settings,
 };
 use merganser_core::model::plugin::World;
+use merganser_core::model::version::Kind;
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, PluginView};
 use merganser_plugin_host as host;
 use std::time::Instant;
@@ -82,6 +83,47 @@ impl KeyspacesService {
         if settings.merge_at_write && matches!(self.is_three_way(&settings.policy).await, Ok(false)) {
             settings.merge_at_write = false;
         }
+    }
+
+    /// Returns the retention of the conflict log that a keyspace with this policy gets by default, if it gets one.
+    pub(super) async fn default_conflict_log(&self, policy: &Policy) -> Result<Option<u64>, Status> {
+        let has_log = policy.kind() == Kind::Causal && self.0.coming_protocol().await? >= Protocol::V10;
+        Ok(has_log.then_some(CONFLICT_LOG_MS_DEFAULT))
+    }
+
+    /// Lets a keyspace that gets a three-way plugin merge at write, unless the change says otherwise.
+    pub(super) async fn merge_at_write_by_default(&self, change: &mut Change) -> Result<(), Status> {
+        // Whoever configures write-back expects siblings to be stored.
+        if change.write_back_delay_ms.is_none() && self.0.coming_protocol().await? >= Protocol::V8 {
+            change.merge_at_write.get_or_insert(true);
+        }
+        Ok(())
+    }
+
+    /// Completes an update with the defaults that come with its policy.
+    pub(super) async fn add_defaults(
+        &self,
+        requester: &Requester,
+        name: &str,
+        change: &mut Change,
+        resets_log: bool,
+    ) -> Result<(), Status> {
+        if change.policy.is_none() && !resets_log {
+            return Ok(());
+        }
+        let before =
+            self.view(requester, AdminRequest::GetKeyspace { name: name.into() }).await?.entry.settings;
+        let policy = change.policy.clone().unwrap_or(before.policy.clone());
+        // The first resolver replaces all siblings that the keyspace has kept.
+        let starts_resolving = before.policy == Policy::Siblings && matches!(policy, Policy::Resolver(_));
+        if resets_log || (starts_resolving && before.conflict_log_ms.is_none()) {
+            change.conflict_log_ms.get_or_insert(self.default_conflict_log(&policy).await?);
+        }
+        let keeps_siblings = before.write_back_delay_ms.is_none();
+        if !keeps_siblings && self.is_three_way(&policy).await? && !self.is_three_way(&before.policy).await? {
+            self.merge_at_write_by_default(change).await?;
+        }
+        Ok(())
     }
 
     /// Refuses an update that does not suit the plugin which the keyspace would then have.

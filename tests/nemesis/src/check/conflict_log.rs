@@ -1,7 +1,8 @@
-//! Checks that each stored resolution that a client saw has its entry in the conflict log.
+//! Checks that each stored resolution that a client saw has its entry in the conflict log, until its key is deleted.
 
 use super::Findings;
-use crate::history::{KeyHistory, Logged, Saw};
+use crate::history::{KeyHistory, Logged, Outcome, Saw, Write, WriteKind};
+use merganser_client::Dot;
 use std::collections::BTreeSet;
 
 impl Findings {
@@ -13,7 +14,10 @@ impl Findings {
             for version in versions.iter().filter(|version| !version.merged_from.is_empty()) {
                 let inputs = BTreeSet::from_iter(version.merged_from.iter().copied());
                 let is_its_entry = |entry: &Logged| entry.inputs == inputs && entry.answer == version.holds;
-                if checked.insert(inputs.clone()) && !log.iter().any(is_its_entry) {
+                if checked.insert(inputs.clone())
+                    && !log.iter().any(is_its_entry)
+                    && !is_deleted(history, &inputs)
+                {
                     let what =
                         format!("the stored resolution {version:?} is in none of {} log entries", log.len());
                     self.violate("C35", at, what);
@@ -24,14 +28,45 @@ impl Findings {
     }
 }
 
+/// Returns whether a delete may have taken effect after all these versions were written.
+fn is_deleted(history: &KeyHistory, inputs: &BTreeSet<Dot>) -> bool {
+    let is_input = |write: &&Write| write.outcome.dot().is_some_and(|dot| inputs.contains(&dot));
+    let written = history.writes.iter().filter(is_input).map(|write| write.begin).max().unwrap_or(0);
+    let mut deletes = history.writes.iter().filter(|write| write.act == WriteKind::Delete);
+    deletes.any(|delete| !is_input(&delete) && delete.outcome != Outcome::Refused && delete.end >= written)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::history::{Holds, Read, Shown};
-    use merganser_client::{ActorId, Dot};
+    use merganser_client::ActorId;
 
     fn dots(counters: &[u64]) -> impl Iterator<Item = Dot> {
         counters.iter().map(|&counter| Dot { actor: ActorId(1), counter })
+    }
+
+    #[test]
+    fn only_a_later_delete_ends_an_entry() {
+        let write = |act, begin, outcome| Write {
+            id: begin,
+            act,
+            seen: Vec::new(),
+            begin,
+            end: begin + 1,
+            outcome,
+            sloppy: false,
+            ttl: None,
+        };
+        let put = write(WriteKind::Put, 10, Outcome::Acked(dots(&[1]).next()));
+        let acked = Outcome::Acked(None);
+        for (begin, outcome, expected) in
+            [(5, acked, false), (20, Outcome::Refused, false), (20, acked, true)]
+        {
+            let writes = vec![put.clone(), write(WriteKind::Delete, begin, outcome)];
+            let history = KeyHistory { writes, reads: Vec::new() };
+            assert_eq!(is_deleted(&history, &dots(&[1, 2]).collect()), expected);
+        }
     }
 
     #[test]

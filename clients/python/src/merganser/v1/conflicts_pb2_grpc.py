@@ -80,7 +80,8 @@ class ConflictsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetEntry(self, request, context):
-        """Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired.
+        """Returns one entry of the conflict log with its values. Fails with NOT_FOUND if it has expired, or if
+        its key has since been deleted or has expired.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -94,7 +95,7 @@ class ConflictsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Resolve(self, request, context):
-        """Replaces the versions that Explain showed. Also requires the `write` right.
+        """Replaces the versions that Explain showed, after logging them. Also requires the `write` right.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -192,7 +192,7 @@ impl MetadataService {
             ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
         self.plan_settled_copies(config, &mut plan, revision);
-        check_protocol(&plan.entries, protocol)?;
+        check_protocol(&plan.entries, protocol.max(plan.entries.protocol()))?;
         self.plan_change_feeds(&mut plan.entries, revision);
         self.plan_conflict_logs(&mut plan.entries, revision);
         if plan.entries != Catalog::default() {
@@ -240,7 +240,8 @@ impl MetadataService {
             return Err(AdminProblem::Refused(reason));
         }
         let id = self.new_id(name, revision);
-        within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
+        let names = self.catalog().keyspaces.keys().filter(|name| !KeyspaceEntry::is_log_name(name));
+        within("keyspaces", names.count() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
         let settings = self.with_datacenters(config, settings)?;
         self.check_plugin(&settings)?;

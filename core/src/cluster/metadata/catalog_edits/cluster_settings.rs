@@ -78,7 +78,9 @@ impl MetadataService {
         );
         let electorate =
             if !mutant!(config, FinalizesTooEarly) { Electorate::Everybody } else { Electorate::Majority };
-        Ok(Plan { electorate, ..self.plan_cluster_settings(config, Protocol::NEWEST, former, revision) })
+        let mut plan = self.plan_cluster_settings(config, Protocol::NEWEST, former, revision);
+        plan.entries.keyspaces = self.with_started_logs(revision);
+        Ok(Plan { electorate, ..plan })
     }
 
     pub(in crate::cluster::metadata) fn plan_context_key(

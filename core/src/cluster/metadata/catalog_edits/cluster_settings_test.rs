@@ -1,8 +1,10 @@
 //! Tests of protocol finalization and context key rotation.
 
-use super::keyspaces_test::{agreed, ask, create, is_done};
+use super::keyspaces_test::{agreed, ask, create, is_done, update};
 use crate::base::id::KeyspaceId;
-use crate::model::catalog::{ClusterSettings, Grant, Policy, Protocol, Settings};
+use crate::model::catalog::{
+    CONFLICT_LOG_MS_DEFAULT, Change, ClusterSettings, Grant, KeyspaceEntry, Policy, Protocol, Settings,
+};
 use crate::model::version::Context;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, ClusterSettingsView, PrincipalChange};
 use crate::scenario::*;
@@ -129,4 +131,22 @@ fn a_new_key_signs_once_every_member_knows_it() {
     let forget = AdminRequest::RenewContextKey { forget_former: true };
     assert!(is_done(&ask(&mut cluster, 1, forget)));
     assert!(keys(&cluster) == [4] && !verifies(&cluster, &first) && verifies(&cluster, &sign(&cluster, 2)));
+}
+
+#[test]
+fn finalization_starts_the_conflict_logs_which_can_then_be_turned_off() {
+    let mut cluster = Cluster::new(3);
+    speaks(&mut cluster, 2, Protocol::OLDEST);
+    assert!(is_done(&ask(&mut cluster, 0, keyspace("carts"))));
+    assert!(is_done(&ask(&mut cluster, 0, create("cache", Settings::new(Policy::Lww)))));
+    speaks(&mut cluster, 2, Protocol::NEWEST);
+    let reply = ask(&mut cluster, 0, AdminRequest::Finalize);
+    assert!(matches!(reply, AdminReply::ClusterSettings(_)), "{reply:?}");
+    let retention = |cluster: &Cluster, name: &str| {
+        agreed(cluster).keyspaces.get(&KeyspaceEntry::log_name(name)).and_then(|log| log.settings.ttl_ms)
+    };
+    assert_eq!(retention(&cluster, "carts"), Some(CONFLICT_LOG_MS_DEFAULT));
+    assert_eq!(retention(&cluster, "cache"), None);
+    ask(&mut cluster, 0, update("carts", Change { conflict_log_ms: Some(None), ..Change::default() }));
+    assert_eq!(retention(&cluster, "carts"), None);
 }

@@ -5,15 +5,33 @@
 
 use crate::base::id::Millis;
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{Catalog, KeyspaceEntry, Revision};
+use crate::model::catalog::{CONFLICT_LOG_MS_DEFAULT, Catalog, KeyspaceEntry, Protocol, Revision};
+use crate::model::version::Kind;
 use crate::protocol::admin::AdminProblem;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl MetadataService {
     /// Returns a keyspace that an admin request may name, which a conflict log is not.
     pub(super) fn user_keyspace(&self, name: &str) -> Result<KeyspaceEntry, AdminProblem> {
         let entry = self.catalog().keyspaces.get(name).filter(|_| !KeyspaceEntry::is_log_name(name));
         entry.cloned().ok_or_else(|| AdminProblem::NotFound { what: "keyspace", name: name.to_owned() })
+    }
+
+    /// Returns the keyspaces whose logs a finalization starts. One that merges at write has had a log, so its owner
+    /// has declined it.
+    pub(super) fn with_started_logs(&self, revision: Revision) -> BTreeMap<String, KeyspaceEntry> {
+        let lacks_log = |entry: &&KeyspaceEntry| {
+            self.catalog().protocol() < Protocol::V11
+                && entry.settings.policy.kind() == Kind::Causal
+                && entry.settings.conflict_log_ms.is_none()
+                && !entry.settings.merge_at_write
+        };
+        let with_log = |entry: &KeyspaceEntry| {
+            let mut entry = KeyspaceEntry { revision, ..entry.clone() };
+            entry.settings.conflict_log_ms = Some(CONFLICT_LOG_MS_DEFAULT);
+            (entry.name.clone(), entry)
+        };
+        self.catalog().keyspaces.values().filter(lacks_log).map(with_log).collect()
     }
 
     /// Adds the changes to conflict logs that follow from these changed entries.

@@ -260,6 +260,9 @@ impl MetadataService {
             _ => {}
         }
         let Some(ticket) = ticket else { return };
+        if let (ChangeRequest::Finalize, Some(settings)) = (change_request, &entries.cluster_settings) {
+            return self.wait(ctx, membership, ticket, Awaited::ClusterSettings(settings.clone()));
+        }
         let dropped = entries.dropped.values().map(|dropped| &dropped.entry);
         let keyspace =
             entries.keyspaces.values().chain(dropped).find(|entry| !KeyspaceEntry::is_log_name(&entry.name));

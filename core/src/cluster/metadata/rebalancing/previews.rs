@@ -80,7 +80,8 @@ impl MetadataService {
             let (factor, next) = factors_of(entry);
             let factor = next.unwrap_or(factor);
             let is_short = factor.iter().any(|(datacenter, n)| holders.get(&datacenter) < Some(&n));
-            is_short.then(|| (entry.name.clone(), factor.total()))
+            (is_short && !KeyspaceEntry::is_log_name(&entry.name))
+                .then(|| (entry.name.clone(), factor.total()))
         });
         let distinct: BTreeSet<Factors> = self.editable_keyspaces().map(factors_of).collect();
         let lost: BTreeSet<NodeId> = self.losses(&edits).collect();

@@ -165,10 +165,13 @@ impl Writes {
             }
             Step::Log(entry, until) => {
                 let level = log_level(write.needed);
+                let retention_ms =
+                    write.target.entry.settings.conflict_log_ms.expect("the keyspace has a log");
                 self.actions.push(Action::Log {
                     write: op,
                     keyspace: write.target.entry.name.clone(),
                     level,
+                    ttl_ms: entry.ttl_ms(retention_ms, cluster_view.membership.wall_time(ctx.now)),
                     entry,
                 });
                 (Pending::Log, Some(until))

@@ -10,11 +10,12 @@ use super::{AppliedWrite, Change, Commit, CommitContext, FlowContext, Input, Ste
 use crate::base::id::{Dot, Millis};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
-use crate::model::catalog::Protocol;
+use crate::model::catalog::{DeleteSemantics, Protocol};
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
 use crate::model::version::{
-    DotSet, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Past, RequestMark, Shown, Siblings, Version, filled,
+    Deletion, DotSet, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Past, RequestMark, Shown, Siblings, Version,
+    filled,
 };
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::attempt::context_hash;
@@ -67,6 +68,13 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     } else {
         write.mark()
     };
+    let settings = &write.target.entry.settings;
+    // A resolver's delete can be undone, so it leaves the log as it is.
+    let deletion = match (&write.change, settings.conflict_log_ms) {
+        (Change::Delete { receipt: None }, Some(_)) => Deletion::of(siblings, issued.dot, &seen),
+        _ => None,
+    };
+    let delete_wins = settings.delete_semantics == DeleteSemantics::DeleteWins;
     let ancestry =
         write.ancestry(ctx, &issuer.cluster_view(), &shared.shown_values, siblings, (issued, mark));
     let version = Version { ancestry, ..write.change.take_version(issued.stamp, mark) };
@@ -77,6 +85,12 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     });
     let replaced = mutants::superseded(ctx, &known).or_else(|| replaced_by(ctx, &version, siblings, &seen));
     siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
+    if let Some(deletion) = deletion
+        && (delete_wins || siblings.visible().all(|(_, version)| version.is_gone(wall)))
+    {
+        let (keyspace, key) = (write.target.entry.name.clone(), write.target.key.clone());
+        ctx.effects.push(Effect::Notice(Notice::Deleted { keyspace, key, deletion: Box::new(deletion) }));
+    }
     // A primary that has been cut off may still return with another attempt of a replaced request.
     siblings.forget_requests(write.settled_at(ctx, issuer.membership));
     let spans = siblings.seen().spans().len();
