@@ -6,6 +6,8 @@ use super::watch::{EVENT_SOURCE, Events};
 use crate::cluster::Cluster;
 use http_body_util::BodyExt as _;
 use merganser_server::{Config, start};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 const CONNECTIONS: u32 = 12;
 
@@ -37,6 +39,25 @@ async fn fill(http: &Http, headers: Headers<'_>) -> Vec<Events> {
         watches.push(events);
     }
     panic!("no watch was refused");
+}
+
+#[tokio::test]
+async fn a_connection_beyond_the_limit_gets_503_and_is_closed() {
+    let (_cluster, http) = node_with(|config| config.limits.connections = CONNECTIONS).await;
+    let request = format!("GET {} HTTP/1.1\r\nhost: localhost\r\n\r\n", key("a"));
+    let mut served = Vec::new();
+    for _ in 0..=CONNECTIONS {
+        let (mut socket, mut status) = (TcpStream::connect(&http.address).await.unwrap(), [0; 12]);
+        socket.write_all(request.as_bytes()).await.unwrap();
+        socket.read_exact(&mut status).await.unwrap();
+        if &status == b"HTTP/1.1 503" {
+            let mut rest = String::new();
+            socket.read_to_string(&mut rest).await.unwrap();
+            return assert!(rest.contains("connection: close"), "{rest}");
+        }
+        served.push(socket);
+    }
+    panic!("no connection was refused");
 }
 
 #[tokio::test]

@@ -35,6 +35,8 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection stays open while its client neither sends a request nor reads a response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+/// [`LINGER`] for a connection that the port has no room for, and for whose place others may be waiting.
+const LINGER_WITHOUT_SLOT: Duration = Duration::from_millis(50);
 
 /// Serves the HTTP/1 connections of `incoming`, and sends the others to `http2`. Once `stopping` is true, it
 /// stops accepting, and returns when the requests in flight are answered.
@@ -59,8 +61,9 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
                 Ok(true) => drop(http2.send(Ok(socket)).await),
                 Ok(false) => {
                     let caller = socket.connect_info();
-                    let answer = move |request| answer(Arc::clone(&api), caller.clone(), request);
-                    serve_http1(socket, answer, &metrics, stopping).await;
+                    let answer = |request| answer(Arc::clone(&api), caller.clone(), request);
+                    let linger = || if caller.has_slot() { LINGER } else { LINGER_WITHOUT_SLOT };
+                    serve_http1(socket, answer, linger, &metrics, stopping).await;
                 }
                 Err(error) => tracing::debug!(%error, "connection closed before its first request"),
             }
@@ -113,6 +116,7 @@ enum Phase {
 async fn serve_http1<F: Future<Output = hyper::Response<Body>>>(
     socket: impl AsyncRead + AsyncWrite + Unpin,
     answer: impl Fn(hyper::Request<Incoming>) -> F,
+    linger: impl FnOnce() -> Duration,
     metrics: &Metrics,
     stopping: watch::Receiver<bool>,
 ) {
@@ -161,7 +165,7 @@ async fn serve_http1<F: Future<Output = hyper::Response<Body>>>(
     if is_in_time && !is_stopping {
         let mut rest = connection.into_parts().io.into_inner().socket.take(LINGER_BYTES_MAX as u64);
         // Closing a socket with unread bytes resets it, and the client would not learn why it was refused.
-        let _ = tokio::time::timeout(LINGER, tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
+        let _ = tokio::time::timeout(linger(), tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
     }
 }
 
@@ -241,7 +245,7 @@ mod tests {
             std::future::pending().await
         };
         tokio::select! {
-            () = serve_http1(socket, answer, &metrics, running.subscribe()) => {}
+            () = serve_http1(socket, answer, || LINGER, &metrics, running.subscribe()) => {}
             () = send => {}
         }
         (began.elapsed().as_secs(), metrics.requests_refused_slow.get())
