@@ -6,7 +6,10 @@ use crate::output::Output;
 use anyhow::Result;
 use futures::future::join_all;
 use merganser_client::{Builder, Client, Keyspace, Tls, Token};
-use std::{io::Write as _, path::Path};
+use std::{
+    io::Write as _,
+    path::{Path, PathBuf},
+};
 use tracing_subscriber::{
     Layer as _,
     filter::{LevelFilter, Targets},
@@ -104,6 +107,11 @@ impl Global {
     }
 
     pub(crate) fn tls(&self) -> Result<Option<Tls>> {
+        Ok(self.tls_dir()?.map(Tls::read).transpose()?)
+    }
+
+    /// Returns the directory of the client certificates, or `None` for plaintext.
+    pub(crate) fn tls_dir(&self) -> Result<Option<PathBuf>> {
         let dir = match &self.tls {
             Some(given) if given == Path::new(PLAINTEXT) => return Ok(None),
             Some(given) if given.as_os_str().eq_ignore_ascii_case(PLAINTEXT) && !given.is_dir() => {
@@ -116,7 +124,7 @@ impl Global {
             Some(given) => Some(given.clone()),
             None => crate::local_certificates::find(&self.addresses),
         };
-        Ok(dir.map(Tls::read).transpose()?)
+        Ok(dir)
     }
 
     /// Returns a client that contacts only the nodes given by --node, in order. An operator who queries a troubled

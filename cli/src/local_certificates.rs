@@ -22,7 +22,7 @@ pub(crate) fn find(addresses: &[String]) -> Option<PathBuf> {
         let is_its_node = ports.contains(&PORT_DEFAULT) && Path::new(PACKAGE_RUNTIME_DIR).is_dir();
         (is_its_node && dir.is_dir()).then(|| operator_in(dir))
     };
-    match of_package().or_else(|| existing(operator_in(Path::new(Authority::DIR_DEFAULT)))) {
+    match of_package().or_else(|| existing(operator_in(Path::new(Authority::DIR_LOOPBACK)))) {
         Some(dir) if !crate::dev::is_running(Path::new(DEV_DIR)) => Some(dir),
         _ => of_dev,
     }

@@ -185,10 +185,10 @@ async fn a_node_with_its_own_configuration_joins_and_returns_with_one_command_li
     let dir = tempfile::tempdir().unwrap();
     let (operator, b) = (Operator { dir: dir.path(), node: free_address() }, free_address());
     let _founder = ready(&operator, &format!("--address {}", operator.node)).await;
-    operator.run("cert node b").await;
+    operator.run("cert --dir merganser-certs node b").await;
     let flags = format!(
         "--config merganser-a/node.toml --join --address {b} --set node.name=b --set storage.dir=../b \
-         --set tls.dir=../certs/nodes/b \
+         --set tls.dir=../merganser-certs/nodes/b \
          --set listen.client={b} --set listen.peer=127.0.0.1:{}",
         b.parse::<std::net::SocketAddr>().unwrap().port() + 100
     );

@@ -37,7 +37,9 @@ async fn a_first_serve_admits_only_its_operator_and_each_start_closes_its_direct
     let operator = Operator { dir: dir.path(), node: free_address() };
     // A `merganser dev` that has stopped left its certificates here.
     fs::create_dir_all(dir.path().join("merganser-data/client")).unwrap();
+    operator.run("cert ca production").await;
     let mut node = ready(&operator, "").await;
+    assert!(!dir.path().join("certs/clients").exists(), "another cluster's authority is left alone");
     operator.run("keyspace create carts").await;
     operator.run("put carts ada milk --blind").await;
     let said = refusal(&operator, "--tls none --timeout 2s get carts ada").await;
@@ -54,6 +56,16 @@ async fn a_first_serve_admits_only_its_operator_and_each_start_closes_its_direct
 }
 
 #[tokio::test]
+async fn the_authority_goes_into_the_nodes_directory_if_the_working_directory_cannot_take_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let operator = Operator { dir: dir.path(), node: free_address() };
+    // Permissions would not stop root.
+    fs::write(dir.path().join("merganser-certs"), "").unwrap();
+    let _node = ready(&operator, "--dir node").await;
+    operator.run("--tls node/merganser-certs/clients/operator cluster invite b").await;
+}
+
+#[tokio::test]
 async fn a_directory_that_was_set_up_without_tls_keeps_serving_plaintext() {
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), node: free_address() };
@@ -64,7 +76,7 @@ async fn a_directory_that_was_set_up_without_tls_keeps_serving_plaintext() {
     assert!(!fs::read_to_string(dir.path().join("merganser-a/node.toml")).unwrap().contains("tls"));
     let _node = ready(&operator, "").await;
     assert_eq!(operator.run("get carts ada").await.trim(), "milk");
-    assert!(!dir.path().join("certs").exists());
+    assert!(!dir.path().join("merganser-certs").exists());
 }
 
 #[tokio::test]
@@ -77,7 +89,7 @@ async fn anonymous_callers_have_only_the_rights_that_were_granted() {
     operator.run("keyspace create carts").await;
     operator.run("put carts ada milk --blind").await;
     fs::create_dir(dir.path().join("nobody")).unwrap();
-    fs::copy(dir.path().join("certs/ca.crt"), dir.path().join("nobody/ca.crt")).unwrap();
+    fs::copy(dir.path().join("merganser-certs/ca.crt"), dir.path().join("nobody/ca.crt")).unwrap();
     let statuses = async || {
         let mut curl = Command::new("curl");
         curl.current_dir(dir.path()).args([
@@ -101,6 +113,12 @@ async fn anonymous_callers_have_only_the_rights_that_were_granted() {
         assert!(said.contains("the cluster has no users"), "{words}: {said}");
     }
     assert_eq!(statuses().await, ["401", "401"]);
+    // Prometheus needs no user if it has a certificate.
+    let mut scrape = Command::new("curl");
+    scrape.current_dir(dir.path().join("merganser-certs/clients/operator"));
+    scrape.args("--silent --noproxy * --cacert ca.crt --cert tls.crt --key tls.key".split(' '));
+    let scraped = scrape.arg(format!("https://{}/v1/metrics", operator.node)).output().await.unwrap();
+    assert!(crate::text(&scraped).contains("merganser_connections"));
 
     operator.run("user add anyone read:carts metrics").await;
     assert_eq!(operator.run("--tls nobody get carts ada").await.trim(), "milk");

@@ -57,7 +57,7 @@ impl Operator<'_> {
 
     /// Returns a client's builder with the certificate that the first `serve` has created.
     pub(crate) fn client(&self) -> anyhow::Result<Builder> {
-        Ok(Client::builder().tls(Tls::read(self.dir.join("certs/clients/operator"))?))
+        Ok(Client::builder().tls(Tls::read(self.dir.join("merganser-certs/clients/operator"))?))
     }
 
     pub(crate) fn serve(&self, words: &str) -> Child {

@@ -63,6 +63,9 @@ fn read(dir: &Path, name: &str) -> Result<String> {
 impl Authority {
     /// The default directory of the certificate authority for `cert`, `serve` and `cluster invite`.
     pub(crate) const DIR_DEFAULT: &str = "certs";
+    /// Where `serve` keeps the authority of clusters on loopback. Nothing else uses this name, so a trial never
+    /// touches a real cluster's authority or a project's own `certs`.
+    pub(crate) const DIR_LOOPBACK: &str = "merganser-certs";
     /// The default validity of the CA certificate, in days.
     pub(crate) const DAYS_DEFAULT: u32 = 3_650;
 

@@ -13,7 +13,7 @@ use clap::Args;
 use merganser_client::proto::{InviteRequest, NodeStatus};
 use serde_json::json;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Debug, Args)]
@@ -42,9 +42,9 @@ pub(super) struct InviteArgs {
     #[arg(long, default_value = "1h", value_parser = duration)]
     ttl: Duration,
     /// With TLS: directory of the certificate authority that signs the node's certificate, as created by
-    /// `merganser cert ca`.
-    #[arg(long, value_name = "DIR", default_value = Authority::DIR_DEFAULT)]
-    authority: PathBuf,
+    /// `merganser cert ca` [default: the one that holds the client certificate, or else ./certs].
+    #[arg(long, value_name = "DIR")]
+    authority: Option<PathBuf>,
     /// With TLS: use an existing node certificate, as created by `merganser cert node`.
     #[arg(long, value_name = "DIR", conflicts_with = "authority")]
     certificate: Option<PathBuf>,
@@ -83,15 +83,14 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
         &address,
         args.peer_address.as_ref().or(member.map(|it| &it.peer_address)).map(String::as_str),
     )?;
-    if status.insecure && (args.certificate.is_some() || args.authority.as_os_str() != Authority::DIR_DEFAULT)
-    {
+    if status.insecure && (args.certificate.is_some() || args.authority.is_some()) {
         output.warn(
             "warning: --authority and --certificate have no effect, because the cluster uses plaintext",
         );
     }
     // Get the certificate before changing the cluster, because an invitation without one is useless.
     let certificates =
-        (!status.insecure && !args.configured).then(|| certify(args, &addresses)).transpose()?;
+        (!status.insecure && !args.configured).then(|| certify(args, global, &addresses)).transpose()?;
     let Addresses { client: client_address, peer: peer_address } = addresses;
     let (name, zone) = (args.name.clone(), args.zone.clone());
     let (ttl_ms, certificates) =
@@ -131,22 +130,23 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
     Ok(Exit::Ok)
 }
 
-fn certify(args: &InviteArgs, addresses: &Addresses) -> Result<Certificates> {
+fn certify(args: &InviteArgs, global: &Global, addresses: &Addresses) -> Result<Certificates> {
     if let Some(dir) = &args.certificate {
         return Certificates::read(dir);
     }
-    if !args.authority.join("ca.key").exists() {
+    let has_key = |dir: &Path| dir.join("ca.key").exists();
+    let client_dir = global.tls_dir()?;
+    // An authority keeps its clients' certificates in `clients/NAME`.
+    let own = client_dir.as_deref().and_then(|dir| dir.parent()?.parent()).filter(|dir| has_key(dir));
+    let authority = args.authority.as_deref().or(own).unwrap_or(Path::new(Authority::DIR_DEFAULT));
+    if !has_key(authority) {
         let what =
-            format!("the cluster uses TLS, but {} holds no certificate authority", args.authority.display());
+            format!("the cluster uses TLS, but {} holds no certificate authority", authority.display());
         let hint = "pass the directory of `merganser cert ca` with --authority, or the node's certificate with \
             --certificate";
         return Err(Failure::new("certificate", what, hint).into());
     }
-    Authority::open(&args.authority)?.certify_node(
-        &args.name,
-        &addresses.client,
-        addresses.certificate_days(),
-    )
+    Authority::open(authority)?.certify_node(&args.name, &addresses.client, addresses.certificate_days())
 }
 
 /// Returns an address with a port above those of all members, if they are all on this machine. It skips one

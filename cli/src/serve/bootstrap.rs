@@ -96,6 +96,16 @@ pub(super) fn config_in(node_dir: &Path) -> PathBuf {
     node_dir.join(CONFIG)
 }
 
+/// Returns the directory of a new cluster's certificate authority.
+pub(super) fn authority_dir(addresses: &Addresses, node_dir: &Path) -> PathBuf {
+    if !is_loopback(&addresses.client) {
+        return Authority::DIR_DEFAULT.into();
+    }
+    let dir = Path::new(Authority::DIR_LOOPBACK);
+    // A service often cannot write to its working directory.
+    make_private_dir(dir).map_or_else(|_| node_dir.join(dir), |()| dir.to_owned())
+}
+
 /// Writes the files of a new single-node cluster.
 ///
 /// `authority_dir` is `None` for plaintext. Otherwise, this creates a certificate authority there if there is none,
@@ -116,7 +126,7 @@ pub(super) fn create_cluster(
             let (authority, days) = (Authority::open(dir)?, addresses.certificate_days());
             authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], days, &operator_in(dir))?;
             let certificates = authority.certify_node(name, &addresses.client, days)?.0;
-            // A cluster on loopback may share an authority with others, and must never link with their nodes.
+            // Clusters on loopback may share an authority, and must never link with each other's nodes.
             let is_guest = !is_new && is_loopback(&addresses.client);
             let secret = if is_guest { new_secret() } else { crate::cert::secret_in(dir)? };
             (authority.cluster().to_owned(), secret, Some(certificates))

@@ -10,7 +10,7 @@ mod own_member;
 pub(crate) use bootstrap::{Addresses, PEER_PORT_OFFSET};
 
 use crate::{
-    cert::{Authority, operator_in},
+    cert::operator_in,
     failure::{Exit, Failure, format_chain},
     output::{Output, table},
     whole_file::{self, ReadableBy},
@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 #[command(after_long_help = keys_help())]
 pub(crate) struct ServeArgs {
     /// The configuration file; MERGANSER_* variables and --set override it [default: the file in --dir; the
-    /// first start creates a single-node cluster, and its certificates in ./certs].
+    /// first start creates a single-node cluster and its certificates].
     #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "dir"])]
     config: Option<PathBuf>,
     /// Join a cluster with the invitation token from `merganser cluster invite`. With --config, give no
@@ -182,8 +182,8 @@ fn config_file(args: &ServeArgs, datacenter: Option<Datacenter>, output: Output)
             Addresses::new(args.address.as_deref().unwrap_or("127.0.0.1"), args.peer_address.as_deref())?;
         let address = addresses.client.clone();
         let is_plaintext = Config::load_unchecked(None, &args.settings).map_err(failure)?.tls.insecure;
-        let authority_dir = (!is_plaintext).then_some(Path::new(Authority::DIR_DEFAULT));
-        bootstrap::create_cluster(name, datacenter, addresses, &node_dir, authority_dir)?;
+        let authority_dir = (!is_plaintext).then(|| bootstrap::authority_dir(&addresses, &node_dir));
+        bootstrap::create_cluster(name, datacenter, addresses, &node_dir, authority_dir.as_deref())?;
         output.note(format!(
             "Created a new single-node cluster in {}. Add nodes with `merganser cluster invite NAME`.",
             node_dir.display()
@@ -195,7 +195,7 @@ fn config_file(args: &ServeArgs, datacenter: Option<Datacenter>, output: Output)
                  another member."
             ));
         }
-        if let Some(dir) = authority_dir.map(operator_in) {
+        if let Some(dir) = authority_dir.as_deref().map(operator_in) {
             output.note(format!(
                 "To run commands against it: export MERGANSER_NODE={address} MERGANSER_TLS={}",
                 std::path::absolute(dir)?.display()
