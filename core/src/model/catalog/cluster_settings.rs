@@ -34,7 +34,7 @@ impl Protocol {
     pub const V9: Protocol = Protocol(9);
     /// Adds updates of documents whose attempts have different values.
     pub const V10: Protocol = Protocol(10);
-    /// Adds log groups that share no sector, and conflict log entries that end with their inputs.
+    /// Adds conflict log entries that end with their inputs.
     pub const V11: Protocol = Protocol(11);
     /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
     /// on the protocol that introduced it, so that it stays available when a later one is added.

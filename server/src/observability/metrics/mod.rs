@@ -235,7 +235,16 @@ pub(crate) fn of_storage(m: &merganser_storage::Metrics, pressure: f32) -> Vec<M
             "Bytes submitted to storage, without the chunks of rebalancing.",
             m.ingested_bytes as f64,
         ),
-        metric("storage_log_bytes", "Bytes written to the write-ahead log.", m.log_bytes as f64),
+        metric(
+            "storage_log_bytes",
+            "Bytes written to the write-ahead log, without padding.",
+            m.log_bytes as f64,
+        ),
+        metric(
+            "storage_log_padding_bytes",
+            "Bytes that filled the last sector of the write-ahead log before a sync.",
+            m.log_padding_bytes as f64,
+        ),
         metric("storage_log_syncs", "Syncs of the write-ahead log.", m.log_syncs as f64),
         metric(
             "storage_log_syncs_slow",
