@@ -14,10 +14,7 @@ use crate::{
     routing::{Target, Topology},
     shared::Shared,
 };
-use merganser_proto::v1::{
-    PatchRequest, PutRequest, Resolution, pipeline_reply::Outcome, pipeline_request::Request,
-    put_request::UpdateRun,
-};
+use merganser_proto::v1::{PatchRequest, Resolution, pipeline_reply::Outcome, pipeline_request::Request};
 use parking_lot::Mutex;
 use rand::Rng;
 use std::{
@@ -62,12 +59,7 @@ pub(crate) struct Sending {
     pub(crate) ticket: Option<Ticket>,
     /// When it was first sent, if an earlier call or a batch sent it.
     pub(crate) sent_before: Option<Instant>,
-    /// Whether a put goes on without its condition after [`CONDITION_ATTEMPTS`].
-    pub(crate) may_drop_condition: bool,
 }
-
-/// One attempt that finds too few primaries may have met a partitioned node. After this many, they are probably down.
-const CONDITION_ATTEMPTS: u32 = 2;
 
 /// The next attempt to start.
 #[derive(Clone, Copy, Debug)]
@@ -217,7 +209,7 @@ impl Client {
         target: Target<'_>,
         timeout: Duration,
         request: &Request,
-        Sending { sent_before, may_drop_condition, ticket }: Sending,
+        Sending { sent_before, ticket }: Sending,
     ) -> Result<(Outcome, u32), Error> {
         if ticket.is_some_and(|ticket| !ticket.take()) {
             return Err(Error::not_sent("the call was dropped"));
@@ -235,7 +227,6 @@ impl Client {
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged };
         let began = Instant::now();
         let maybe_applied = &AtomicBool::new(sent_before.is_some());
-        let lacked_replicas = &AtomicU32::new(0);
         // The reply to a get whose merge ran out of time. Its siblings are the result if no retry does better.
         let unmerged = &Mutex::new(None);
         let outcome = self.call_with_retries(Some(target), times, repeat, |link, limit| {
@@ -246,26 +237,10 @@ impl Client {
             if let Some(first) = sent_before.or((!is_first).then_some(began)) {
                 mark_as_retry(&mut request, first.elapsed(), was_maybe_applied);
             }
-            if may_drop_condition
-                && lacked_replicas.load(Ordering::Relaxed) >= CONDITION_ATTEMPTS
-                && let Request::Put(put) = &mut request
-            {
-                drop_condition(put);
-            }
-            if was_maybe_applied
-                && let Request::Put(put) = &mut request
-                && put.update_run() == UpdateRun::Unspecified
-            {
-                // The put could overlap with its own earlier attempt, and only a rerun could go on from `Changed`.
-                put.refuse_overlap = false;
-            }
             async move {
                 let outcome = link.call(request, limit, self.traceparent()).await;
                 if outcome.as_ref().is_err_and(|error| !retry::has_unknown_effect(error)) {
                     maybe_applied.store(was_maybe_applied, Ordering::Relaxed);
-                }
-                if let Err(Error::NotEnoughReplicas { .. }) = &outcome {
-                    lacked_replicas.fetch_add(1, Ordering::Relaxed);
                 }
                 if let Ok(Outcome::Get(reply)) = &outcome
                     && reply.resolution.as_ref().is_some_and(Resolution::is_timeout)
@@ -608,16 +583,6 @@ fn mark_as_retry(request: &mut Request, ago: Duration, may_have_applied: bool) {
         | Request::Query(_)
         | Request::Scan(_)
         | Request::GetOutcome(_) => {}
-    }
-}
-
-/// Turns a conditional put into one that replaces the same versions. An atomic key, whose reads always return a
-/// context, still takes that for a condition.
-fn drop_condition(put: &mut PutRequest) {
-    if put.if_absent {
-        (put.if_absent, put.blind) = (false, true);
-    } else if !put.if_unchanged_since.is_empty() {
-        put.context = std::mem::take(&mut put.if_unchanged_since);
     }
 }
 

@@ -37,18 +37,6 @@ pub(crate) struct Details {
     pub(crate) is_conclusive: bool,
 }
 
-/// Reads the header of a context. For a missing key, a node of release 0.1.3 marks an atomic keyspace only there.
-pub(crate) fn has_atomic_flag(token: &[u8]) -> bool {
-    const ATOMIC_FLAG: u8 = 0x80;
-    let flags = match token {
-        [1, flags, ..] => Some(flags),
-        // In format 2, a varint precedes the flags.
-        [2, rest @ ..] => rest.iter().skip_while(|byte| **byte >= 0x80).nth(1),
-        _ => None,
-    };
-    flags.is_some_and(|flags| flags & ATOMIC_FLAG != 0)
-}
-
 impl Context {
     pub(crate) fn new(token: Bytes, details: Details) -> Context {
         let has_details = details.base.is_some()

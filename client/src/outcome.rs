@@ -9,7 +9,7 @@ use crate::{
     keyspace::Keyspace,
     limits::check_key,
     retry::WriteAttempts,
-    uncertain::{Uncertain, WriteRequest},
+    uncertain::Uncertain,
 };
 use bytes::Bytes;
 use merganser_primitives::id::{WriteEffect, WriteId};
@@ -48,7 +48,7 @@ impl Keyspace {
 }
 
 impl Uncertain {
-    /// Retries the write with the same request id and a new full timeout.
+    /// Retries the write with the same check and request id, and a new full timeout.
     ///
     /// A node that knows the outcome of an earlier attempt does not apply the write again; see `request_id`
     /// in `kv.proto` for the limits of this deduplication. In an `lww` keyspace, the write keeps the time of
@@ -56,25 +56,10 @@ impl Uncertain {
     ///
     /// If the retry fails, for whatever reason, the write is still [`Error::Uncertain`].
     pub async fn retry(&self) -> Result<Written, Error> {
-        let mut unchecked = self.clone();
-        let Some(pending) = &mut unchecked.pending else { return Err(Error::Uncertain(Box::new(unchecked))) };
-        if let WriteRequest::Plain(Request::Put(put)) = &mut pending.request {
-            // Without a rerun, an overlap would keep the put uncertain forever.
-            put.refuse_overlap = false;
-        }
-        let keyspace = Keyspace::from_ref(&pending.keyspace);
-        unchecked.resend(&keyspace).await
-    }
-
-    /// Sends the write again as it is, through `keyspace`.
-    pub(crate) async fn resend(&self, keyspace: &Keyspace) -> Result<Written, Error> {
         let earlier = Error::Uncertain(Box::new(self.clone()));
         let Some(pending) = &self.pending else { return Err(earlier) };
-        keyspace.send_write(&pending.request, Some(pending.first_sent)).await.map_err(|mut error| {
-            if let Error::Uncertain(facts) = &mut error {
-                // A later retry uses the write's own handle again.
-                facts.pending.clone_from(&self.pending);
-            }
+        let keyspace = Keyspace::from_ref(&pending.keyspace);
+        keyspace.send_write(&pending.request, Some(pending.first_sent)).await.map_err(|error| {
             let mut fate = WriteAttempts::default();
             fate.record(&earlier);
             fate.outcome(error)

@@ -22,13 +22,6 @@ const ROUNDS_MAX: u32 = 100;
 const DOUBLINGS_MAX: u32 = 5;
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// What an update changes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Updated {
-    Value,
-    Document,
-}
-
 /// What one round of an update writes.
 pub(crate) enum Round {
     Edit(Bytes),
@@ -62,59 +55,49 @@ impl Keyspace {
     /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is exact only in an atomic keyspace.
     ///
     /// If a put has had an unknown effect and a later round fails, even in `change`, that put is resent with its
-    /// check. Unless it succeeds, the result is [`Error::Uncertain`]. [`Uncertain::retry`] drops the overlap check, so
-    /// read the key instead if `change` can decline. After a duplicate, read the key before the next put, because the
-    /// value of an earlier call of `change` may have been applied.
+    /// check. Unless it succeeds, the result is [`Error::Uncertain`]. After a duplicate, read the key before
+    /// the next put, because the value of an earlier call of `change` may have been applied.
     pub async fn update<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: impl AsRef<[u8]>,
         mut change: impl FnMut(Vec<Bytes>) -> Result<V, E>,
     ) -> Result<Written, E> {
-        self.update_in_rounds(key.as_ref(), Updated::Value, |entry| {
-            Ok(Round::Edit(change(entry.values())?.into()))
-        })
-        .await
+        self.update_in_rounds(key.as_ref(), "", |entry| Ok(Round::Edit(change(entry.values())?.into()))).await
     }
 
     pub(crate) async fn update_in_rounds<E: From<Error>>(
         &self,
         key: &[u8],
-        updated: Updated,
+        default_content_type: &str,
         decide: impl FnMut(&Entry) -> Result<Round, E>,
     ) -> Result<Written, E> {
         self.refuse_request_id("an update")?;
         // `E` need not be `Send`, so it must be gone before the next `await`.
         let earlier = {
             let mut earlier = None;
-            let result = self.run_rounds(key, updated, decide, &mut earlier).await;
+            let result = self.run_rounds(key, default_content_type, decide, &mut earlier).await;
             match (result, earlier) {
                 (Err(_), Some(earlier)) => earlier,
                 (result, _) => return result,
             }
         };
         // The error would say that the update has had no effect, but this put cannot be taken back.
-        // Unlike the entry's handle, this one never drops a condition.
-        earlier.resend(self).await.map_err(E::from)
+        earlier.retry().await.map_err(E::from)
     }
 
     /// Keeps in `earlier` the uncertain put that a rerun has yet to replace, if there is one.
     async fn run_rounds<E: From<Error>>(
         &self,
         key: &[u8],
-        updated: Updated,
+        default_content_type: &str,
         mut decide: impl FnMut(&Entry) -> Result<Round, E>,
         earlier: &mut Option<Box<Uncertain>>,
     ) -> Result<Written, E> {
         for number in 1..=ROUNDS_MAX {
             let began = Instant::now();
             let mut entry = self.get(key).await?;
-            entry.keep_metadata(if updated == Updated::Document { "application/json" } else { "" });
+            entry.keep_metadata(default_content_type);
             let round = decide(&entry)?;
-            // Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
-            let is_mergeable = entry.merges_at_write || entry.context.base().is_some();
-            if updated == Updated::Document && is_mergeable && matches!(round, Round::Edit(_)) {
-                entry.keyspace = entry.keyspace().with_optional_conditions().to_ref();
-            }
             match round {
                 Round::Edit(value) => match entry.put_edit(value, earlier.as_deref()).await {
                     Err(Error::Uncertain(facts)) => {

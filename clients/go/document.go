@@ -58,8 +58,7 @@ func (d Document[T]) Get(ctx context.Context) (document T, err error) {
 // Untouched numbers keep all their digits, and fields that T lacks stay. For that, an edited element of an array is
 // recognized by its field "id", "key" or "name", or else by its position.
 func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
-	keyspace := d.keyspace.with(func(k *Keyspace) { k.mayDropCondition = k.conditionalUpdates == nil })
-	written, err := keyspace.update(ctx, d.key, "application/json", func(entry *Entry) (updateRound, error) {
+	written, err := d.keyspace.update(ctx, d.key, "application/json", func(entry *Entry) (updateRound, error) {
 		if _, err := entry.Value(); errors.Is(err, ErrUnresolved) {
 			if d.onConflict == nil {
 				return updateRound{}, err

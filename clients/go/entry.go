@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"sync"
 
@@ -47,7 +46,7 @@ func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 		Acks: reply.GetAcks(), keyspace: k, found: reply.GetState() == pb.State_STATE_FOUND,
 		Revision: toRevision(reply.GetRevision()), mergesAtWrite: reply.GetMergesAtWrite(),
 		turns: newLimiter(1), mutex: new(sync.Mutex), acceptsReruns: reply.GetAcceptsReruns(),
-		atomic: reply.GetAtomic() || hasAtomicFlag(reply.GetContext()),
+		atomic: reply.GetAtomic(),
 	}
 	if e.found && len(e.Siblings) == 0 {
 		return nil, protocolError("the key is reported as found but has no value")
@@ -160,19 +159,6 @@ func (e *Entry) replace(ctx context.Context, send func(context.Context, Basis) (
 		}
 		return send(ctx, Replacing(e.Context))
 	})
-}
-
-// hasAtomicFlag reads the header of a context. For a missing key, a node of release 0.1.3 marks an atomic keyspace
-// only there.
-func hasAtomicFlag(causalContext []byte) bool {
-	const atomicFlag = 0x80
-	header := bytes.NewReader(causalContext)
-	format, _ := header.ReadByte()
-	if format == 2 {
-		_, _ = binary.ReadUvarint(header) // the id of the signing key
-	}
-	flags, _ := header.ReadByte()
-	return (format == 1 || format == 2) && flags&atomicFlag != 0
 }
 
 func (e *Entry) inTurn(ctx context.Context, send func(context.Context) (*Written, error)) (_ *Written, err error) {

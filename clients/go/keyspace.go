@@ -39,7 +39,6 @@ type Keyspace struct {
 	session     *session
 
 	conditionalUpdates *bool // nil unless the caller chose
-	mayDropCondition   bool  // whether a put goes on without its condition when R primaries cannot check it
 	requireReadQuorum  bool
 	observed           *[]*pb.Dot // a pointer, so that handles stay comparable
 

@@ -28,7 +28,7 @@ func (u *UncertainError) Unwrap() error { return u.err }
 // Forgotten reports whether the key no longer shows if the write took effect. No retry can find out, so read the key.
 func (u *UncertainError) Forgotten() bool { return u.err.isForgotten() }
 
-// Retry sends the write again with the same request id, so that a node that knows of it does not apply it
+// Retry sends the write again with the same check and request id, so that a node that knows of it does not apply it
 // twice. If it fails, the write is still uncertain, except that an atomic keyspace may answer [ErrChanged]: then
 // no attempt took effect. If the write was made through an [Entry], success updates that entry.
 func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
@@ -47,13 +47,6 @@ func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
 
 func (u *UncertainError) resend(ctx context.Context) (*Written, error) {
 	w := u.write.clone()
-	if put, ok := w.message.(*pb.PutRequest); ok {
-		put.RefuseOverlap = false // Without a rerun, an overlap would keep the put uncertain forever.
-	}
-	return u.resendAs(ctx, w)
-}
-
-func (u *UncertainError) resendAs(ctx context.Context, w *write) (*Written, error) {
 	return w.finish(w.keyspace.run(ctx, writing, w.key, weight{bytes: w.size}, u.effect(), w.send))
 }
 

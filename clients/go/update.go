@@ -32,9 +32,8 @@ type updateRound struct {
 // [IfUnchanged], it is exact only in an atomic keyspace.
 //
 // If a put has had an unknown effect and a later round fails, even in change, that put is resent with its check.
-// Unless it succeeds, the result is an [UncertainError]. Its Retry drops the overlap check, so read the key instead if
-// change can decline. After a duplicate, read the key before the next put, because the value of an earlier call of
-// change may have been applied.
+// Unless it succeeds, the result is an [UncertainError]. After a duplicate, read the key before the next put, because
+// the value of an earlier call of change may have been applied.
 //
 // The value keeps its expiry and its content type, unless the handle sets them.
 func (k *Keyspace) Update(ctx context.Context, key string, change func(values [][]byte) ([]byte, error)) (*Written, error) {
@@ -53,11 +52,8 @@ func (k *Keyspace) update(ctx context.Context, key, defaultContentType string, d
 		return written, failure
 	}
 	// The error would say that the update has had no effect, but this put cannot be taken back.
-	checked := earlier.write.clone()
-	checked.keyspace = checked.keyspace.with(func(k *Keyspace) { k.mayDropCondition = false })
-	written, err := earlier.resendAs(ctx, checked)
+	written, err := earlier.resend(ctx)
 	if uncertain, ok := errors.AsType[*UncertainError](err); ok {
-		uncertain.write = earlier.write
 		// The failure is not wrapped, because a caller that matches it would assume that nothing was written.
 		uncertain.err.Message += "; a later round failed: " + failure.Error()
 	}
@@ -77,10 +73,6 @@ func (k *Keyspace) runRounds(ctx context.Context, key, defaultContentType string
 			return nil, earlier, err
 		}
 		entry.keepMetadata(defaultContentType)
-		if next.isResolution || !entry.mergesAtWrite && entry.base == nil {
-			// Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
-			entry.keyspace = entry.keyspace.with(func(k *Keyspace) { k.mayDropCondition = false })
-		}
 		if next.isResolution {
 			failure = errorf(ErrUnresolved, "the key %q still had siblings after %d rounds", key, number)
 			if _, err = entry.PutIfUnchanged(ctx, next.value); err == nil {

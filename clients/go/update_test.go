@@ -45,7 +45,7 @@ func TestADeclinedRerunKeepsTheCheck(t *testing.T) {
 		if puts <- put; len(puts) == 1 {
 			return status.Error(codes.Unavailable, "lost")
 		}
-		if put.RefuseOverlap {
+		if len(puts) <= 3 {
 			return changed(false)
 		}
 		return nil
@@ -63,7 +63,7 @@ func TestADeclinedRerunKeepsTheCheck(t *testing.T) {
 	}
 	must(uncertain.Retry(t.Context()))
 	first, _, last := <-puts, <-puts, <-puts
-	if !bytes.Equal(last.RequestId, first.RequestId) || string(last.Value) != "mine" {
+	if !bytes.Equal(last.RequestId, first.RequestId) || string(last.Value) != "mine" || !last.RefuseOverlap {
 		t.Errorf("resent as %v", last)
 	}
 }

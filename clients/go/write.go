@@ -12,9 +12,6 @@ import (
 // maxPutBytes is a node's limit on a request, less room for the fields that each attempt sets.
 const maxPutBytes = 2<<20 - 1<<10
 
-// One attempt that finds too few primaries may have met a partitioned node. After conditionAttempts, they are down.
-const conditionAttempts = 2
-
 // Written describes a successful write. Its Context is the basis for the next write of the key, and Siblings
 // above 1 means that the write raced with another. In an atomic keyspace, [RevisionOf] returns its fencing token.
 //
@@ -90,8 +87,6 @@ type write struct {
 	reply     *Written
 	entry     *Entry         // the entry through which it was made, if any
 	onSuccess func(*Written) // optional; also runs after UncertainError.Retry
-
-	lackedReplicas int // how many attempts have failed with ErrNotEnoughReplicas
 }
 
 func (k *Keyspace) newWrite(key string, value []byte, basis Basis) *write {
@@ -204,14 +199,6 @@ func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
 	switch message := w.message.(type) {
 	case *pb.PutRequest:
 		w.reply, err = pipelined(a, a.node.kv.Put, message, (*pb.PipelineReply).GetWrite)
-		if err != nil && err.unknownEffect && message.UpdateRun == pb.PutRequest_UPDATE_RUN_UNSPECIFIED {
-			message.RefuseOverlap = false // A retry could overlap with this attempt, and no rerun can follow.
-		}
-		if err != nil && err.Code == ErrNotEnoughReplicas && w.keyspace.mayDropCondition {
-			if w.lackedReplicas++; w.lackedReplicas == conditionAttempts {
-				dropCondition(message)
-			}
-		}
 	case *pb.PatchRequest:
 		w.reply, err = unary(a, a.node.kv.Patch, message)
 	case *pb.DeleteRequest:
@@ -223,15 +210,6 @@ func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
 		err.cancelsDuplicates = a.node.cancelsDuplicates(w)
 	}
 	return err
-}
-
-// dropCondition keeps what a put replaces. An atomic key always has a context, and still takes that for a condition.
-func dropCondition(put *pb.PutRequest) {
-	if put.IfAbsent {
-		put.IfAbsent, put.Blind = false, true
-	} else if len(put.IfUnchangedSince) > 0 {
-		put.Context, put.IfUnchangedSince = put.IfUnchangedSince, nil
-	}
 }
 
 // stamp sets the fields that differ between attempts. A retry tells when the first attempt was sent, so that

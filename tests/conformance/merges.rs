@@ -96,8 +96,8 @@ pub(crate) async fn an_uncertain_edit_runs_once(driver: &mut Driver, script: &Sc
     same!(driver.code(increment()).await?, "uncertain");
     driver.ok(json!({"op": "retry"})).await?;
     let [_, puts @ ..] = script.exactly::<5>()?;
-    for (put, refuse_overlap) in puts.iter().zip([true, true, false, false]) {
-        same!((put.put()?.refuse_overlap, put.put()?.update_run()), (refuse_overlap, UpdateRun::Unspecified));
+    for put in &puts {
+        same!((put.put()?.refuse_overlap, put.put()?.update_run()), (true, UpdateRun::Unspecified));
         same!(put.put()?.request_id, puts[0].put()?.request_id);
     }
     Ok(())
@@ -163,19 +163,22 @@ pub(crate) async fn a_resent_put_keeps_its_check(driver: &mut Driver, script: &S
         same!(driver.code(increment()).await?, "uncertain");
         driver.ok(json!({"op": "retry"})).await?;
         let [.., resent, retried] = script.exactly::<8>()?;
-        same!(resent.put()?.if_unchanged_since, condition);
-        same!((resent.put()?.refuse_overlap, retried.put()?.refuse_overlap), (refuse_overlap, false));
+        for put in [resent.put()?, retried.put()?] {
+            same!(put.if_unchanged_since, condition);
+            same!(put.refuse_overlap, refuse_overlap);
+        }
     }
     Ok(())
 }
 
-pub(crate) async fn a_later_retry_is_unchecked(driver: &mut Driver, script: &Script) -> Result<()> {
+/// `Changed` does not rule out that the first attempt took effect, so the caller must not edit again.
+pub(crate) async fn a_later_retry_keeps_its_check(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({"attempts_max": 1})).await?;
-    script.answer([rerunnable(&[BASE]), Answer::failure("lost_reply")]);
+    script.answer([rerunnable(&[BASE]), Answer::failure("lost_reply"), Answer::failure("changed")]);
     same!(driver.code(increment()).await?, "uncertain");
-    driver.ok(json!({"op": "retry"})).await?;
+    same!(driver.code(json!({"op": "retry"})).await?, "uncertain");
     let [_, _, retry] = script.exactly()?;
-    same!((retry.put()?.refuse_overlap, retry.put()?.update_run()), (false, UpdateRun::First));
+    same!((retry.put()?.refuse_overlap, retry.put()?.update_run()), (true, UpdateRun::First));
     Ok(())
 }
 
@@ -236,29 +239,19 @@ pub(crate) async fn batch_items_carry_bases_and_ids(driver: &mut Driver, script:
     Ok(())
 }
 
-/// Only a document's own condition gives way to missing primaries, and only where a plugin merges.
-pub(crate) async fn a_document_stays_writable(driver: &mut Driver, script: &Script) -> Result<()> {
-    script.connect(driver, json!({})).await?;
-    for (command, accepts_base, context, condition) in [
-        (increment(), true, "read", ""),
-        (increment(), false, "", "read"),
-        (with(increment(), json!({"if_unchanged": true})), true, "", "read"),
-        (ada().op("update", json!({"append": "tea"})), true, "", "read"),
-    ] {
-        let too_few = Answer::failure("not_enough_replicas");
-        let read = v1::GetReply { accepts_base, ..found(&[BASE], "read") };
-        script.answer([Answer::Get(read), too_few.clone(), too_few]);
-        driver.ok(command).await?;
-        let [_, _, second, third] = script.exactly()?;
-        same!(second.put()?.if_unchanged_since, "read");
-        same!(third.put()?.if_unchanged_since, condition);
-        same!(third.put()?.context, context);
+pub(crate) async fn a_condition_outlasts_missing_primaries(
+    driver: &mut Driver,
+    script: &Script,
+) -> Result<()> {
+    script.connect(driver, json!({"attempts_max": 4})).await?;
+    let merged_at_read = v1::GetReply { accepts_base: true, ..found(&[BASE], "read") };
+    let missing = v1::GetReply { merges_at_write: true, ..found(&[], "") };
+    for (read, condition) in [(merged_at_read, "read"), (missing, "")] {
+        script.answer([Answer::Get(read)].into_iter().chain(vec![Answer::failure("not_enough_replicas"); 4]));
+        same!(driver.code(increment()).await?, "not_enough_replicas");
+        let [.., last] = script.exactly::<5>()?;
+        same!(last.put()?.if_unchanged_since, condition);
+        same!(last.put()?.if_absent, condition.is_empty());
     }
-
-    // A resolution has no base, so it keeps its condition.
-    let too_few = Answer::failure("not_enough_replicas");
-    script.answer([document(&[BASE, "{}"]), too_few.clone(), too_few, Answer::Healthy, document(&[BASE])]);
-    driver.ok(with(increment(), json!({"resolve": true}))).await?;
-    same!(script.exactly::<6>()?[3].put()?.if_unchanged_since, "read");
     Ok(())
 }

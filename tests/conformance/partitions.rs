@@ -71,8 +71,10 @@ impl Route<'_> {
         if self.is_library() {
             let increments = self.key("counters")?.op("increments", json!({"count": 16, "concurrency": 8}));
             same!(self.driver.ok(increments).await?["errors"], json!({}));
-            let document = self.key(Policy::MergeAtRead.keyspace())?.with(json!({"write": "all"}));
-            self.driver.ok(document.put("{}", "blind")).await?;
+            for policy in [Policy::Resolver, Policy::MergeAtRead] {
+                let document = self.key(policy.keyspace())?.with(json!({"write": "all"}));
+                self.driver.ok(document.put("{}", "blind")).await?;
+            }
             self.driver
                 .ok(self.key_with("sets", 0)?.with(json!({"write": "all"})).apply(r#"{"add":"jam"}"#))
                 .await?;
@@ -110,10 +112,16 @@ impl Route<'_> {
         }
 
         if self.is_library() {
-            for policy in [Policy::Resolver, Policy::MergeAtRead] {
-                let edit = self.key(policy.keyspace())?.op("document_edit", json!({"field": "n"}));
-                self.driver.ok(edit.clone()).await?;
-                self.driver.ok(edit).await?;
+            let (merged_at_write, merged_at_read) =
+                (self.key(Policy::Resolver.keyspace())?, self.key(Policy::MergeAtRead.keyspace())?);
+            let edit = |key: &Key| key.op("document_edit", json!({"field": "n"}));
+            // These updates have a condition, which this side cannot check.
+            for key in [&merged_at_read, &merged_at_write.with(json!({"sort_key": "new"}))] {
+                same!(self.driver.code(edit(key)).await?, "not_enough_replicas");
+            }
+            for key in [merged_at_write, merged_at_read.with(json!({"if_unchanged": false}))] {
+                self.driver.ok(edit(&key)).await?;
+                self.driver.ok(edit(&key)).await?;
             }
         }
         Ok(())

@@ -35,19 +35,14 @@ pub(crate) async fn an_entry_confirms_its_last_write(driver: &mut Driver, script
         same!(script.exactly::<3>()?[2].put()?.value, "5");
     }
 
-    // In an atomic keyspace, nothing is retried. A node of release 0.1.3 marks one only in the context.
-    for read in [
-        GetReply { atomic: true, ..found(&[], "read") },
-        GetReply { context: vec![1_u8, 0x80].into(), ..found(&[], "") },
-        GetReply { context: vec![2_u8, 0x81, 1, 0x80].into(), ..found(&[], "") },
-    ] {
-        script.answer([Answer::Get(read), Answer::failure("lost_reply")]);
-        driver.ok(ada().get()).await?;
-        same!(driver.code(ada().put("6", "entry")).await?, "uncertain");
-        driver.ok(ada().put("7", "entry")).await?;
-        let [_, first, second] = script.exactly()?;
-        same!(second.put()?.context, first.put()?.context);
-    }
+    // In an atomic keyspace, nothing is retried.
+    let read = GetReply { atomic: true, ..found(&[], "read") };
+    script.answer([Answer::Get(read), Answer::failure("lost_reply")]);
+    driver.ok(ada().get()).await?;
+    same!(driver.code(ada().put("6", "entry")).await?, "uncertain");
+    driver.ok(ada().put("7", "entry")).await?;
+    let [_, first, second] = script.exactly()?;
+    same!(second.put()?.context, first.put()?.context);
     Ok(())
 }
 

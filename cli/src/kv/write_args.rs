@@ -65,8 +65,8 @@ pub(crate) struct PutArgs {
     /// Fail with exit code 6 if the key already has a value.
     #[arg(long, conflicts_with = "Based", help_heading = "Context and conditions")]
     pub(super) if_absent: bool,
-    /// In a keyspace that merges at write, fail with exit code 6 if another write has changed the same part of the
-    /// value since the context was read.
+    /// Fail with exit code 6 if another write has changed the same part of the value since the context was read.
+    /// Unless the keyspace merges at write, any part counts.
     #[arg(long, requires = "Based", conflicts_with_all = ["blind", "if_unchanged"], help_heading = "Context and conditions")]
     pub(super) refuse_overlap: bool,
     /// A content type to store with the value, such as application/json.

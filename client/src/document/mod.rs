@@ -6,7 +6,7 @@ use crate::{
     entry::{Entry, Written},
     error::Error,
     keyspace::Keyspace,
-    update::{Round, Updated},
+    update::Round,
 };
 use bytes::Bytes;
 use serde_json::Value;
@@ -67,7 +67,7 @@ impl Document {
             edit(&mut after)?;
             Ok(Round::Edit(spelling::write(&after, &[(stored, before)]).into()))
         };
-        self.keyspace.update_in_rounds(&self.key, Updated::Document, decide).await
+        self.keyspace.update_in_rounds(&self.key, "application/json", decide).await
     }
 }
 

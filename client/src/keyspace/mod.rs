@@ -48,7 +48,6 @@ struct Options {
     observed: Vec<Dot>,
     request_id: Option<RequestId>,
     conditional_updates: Option<bool>,
-    may_drop_condition: bool,
     session: Option<Arc<Session>>,
 }
 
@@ -102,7 +101,6 @@ impl Client {
             apply_query: None,
             require_read_quorum: false,
             observed: Vec::new(),
-            may_drop_condition: false,
             request_id: None,
             conditional_updates: None,
             session: None,
@@ -247,13 +245,6 @@ impl Keyspace {
     #[must_use]
     pub fn with_observed(&self, dots: impl IntoIterator<Item = Dot>) -> Keyspace {
         Keyspace::new(Options { observed: dots.into_iter().collect(), ..self.clone_options() })
-    }
-
-    /// Returns a handle whose puts go on without their conditions when R primaries cannot check them, unless the caller
-    /// has asked for conditional updates.
-    pub(crate) fn with_optional_conditions(&self) -> Keyspace {
-        let may_drop_condition = self.options.conditional_updates.is_none();
-        Keyspace::new(Options { may_drop_condition, ..self.clone_options() })
     }
 
     pub(crate) fn sets_expiry(&self) -> bool {

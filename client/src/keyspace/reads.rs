@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::{
-    context::{Context, Details, has_atomic_flag},
+    context::{Context, Details},
     entry::{Entry, Expiry, Resolution, Sibling, State},
     error::Error,
     limits::check_key,
@@ -130,7 +130,6 @@ impl Keyspace {
             revision: crate::Revision::from_wire(&reply.revision),
             ..Details::default()
         };
-        let is_atomic = reply.atomic || has_atomic_flag(&reply.context);
         Ok(Entry {
             keyspace: self.to_ref(),
             key,
@@ -143,7 +142,7 @@ impl Keyspace {
             acks: reply.acks.unwrap_or_default(),
             merges_at_write: reply.merges_at_write,
             accepts_reruns: reply.accepts_reruns,
-            is_atomic,
+            is_atomic: reply.atomic,
             uncertain: None,
         })
     }

@@ -36,8 +36,7 @@ impl Keyspace {
     }
 
     /// Like [`Keyspace::put`], but fails with [`Error::Changed`] if a concurrent write has changed the same part
-    /// of the value. Only keyspaces that merge at write check this. A retry after an attempt with an unknown
-    /// effect is not checked, because the put could overlap with itself.
+    /// of the value. In a keyspace that does not merge at write, it is [`Keyspace::put_if_unchanged`].
     pub async fn put_unless_overlapping(
         &self,
         key: impl AsRef<[u8]>,
@@ -161,8 +160,7 @@ impl Keyspace {
         let first_sent = sent_before.unwrap_or_else(Instant::now);
         let (outcome, plain) = match write {
             WriteRequest::Plain(request) => {
-                let sending =
-                    Sending { sent_before, ticket, may_drop_condition: self.options.may_drop_condition };
+                let sending = Sending { sent_before, ticket };
                 (self.client().request_counted(target, self.timeout(), request, sending).await, Some(request))
             }
             WriteRequest::Patch(patch) => {

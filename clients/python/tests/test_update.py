@@ -61,7 +61,7 @@ def test_a_failed_rerun_keeps_the_check(db, node, done, monkeypatch, read, rerun
     done(db.retry(uncertain.value))
     first, *_, resent, retried = node.requests["Put"]
     assert (resent.request_id, resent.value, resent.update_run) == (first.request_id, first.value, FIRST)
-    assert (resent.refuse_overlap, retried.refuse_overlap) == (True, False)
+    assert resent.refuse_overlap and retried.refuse_overlap
 
 
 def test_a_resent_put_keeps_its_condition(node):
@@ -81,15 +81,3 @@ def test_an_unread_duplicate_is_uncertain(db, node, done, second):
     with pytest.raises(merganser.Uncertain) as uncertain:
         done(increment(db))
     assert isinstance(uncertain.value.__cause__, merganser.InvalidArgument)
-
-
-@pytest.mark.parametrize("accepts_reruns", [False, True])
-def test_only_reruns_keep_the_check(db, node, done, accepts_reruns):
-    read = count(0)
-    read.accepts_reruns = accepts_reruns
-    node.replies["Get"] = [read]
-    node.replies["Put"] = [UNCERTAIN, REFUSED]
-    with pytest.raises(merganser.Uncertain) as uncertain:
-        done(increment(db))
-    done(db.retry(uncertain.value))
-    assert [put.refuse_overlap for put in node.requests["Put"]] == [True, accepts_reruns, False]

@@ -173,18 +173,10 @@ export class JsonDocument<T = Json> extends Handle {
       }
       return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
     };
-    const mayDropCondition = options?.ifUnchanged === undefined;
-    const { merge } = await update(
-      this.keyspace,
-      this.key,
-      decide,
-      { ...options, mayDropCondition },
-      "application/json",
-      (entry) => {
-        if (!entry.exists) throw new Unresolved("the document has been deleted");
-        document = entry.json() as T;
-      },
-    );
+    const { merge } = await update(this.keyspace, this.key, decide, options, "application/json", (entry) => {
+      if (!entry.exists) throw new Unresolved("the document has been deleted");
+      document = entry.json() as T;
+    });
     if (merge) options?.onMerge?.(merge);
     return document as T;
   }

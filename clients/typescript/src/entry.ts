@@ -13,8 +13,6 @@ import { type Revision, toRevision, type Written } from "./results.js";
 import { isRetryable } from "./retry.js";
 import type { Sending, Store } from "./store.js";
 
-const ATOMIC_FLAG = 0x80;
-
 /** An entry as plain JSON, with its bytes in base64; see `Entry.save`. */
 export interface SavedEntry {
   keyspace: string;
@@ -53,7 +51,7 @@ export class Entry {
     this.key = key;
     this.sortKey = sortKey;
     this.#store = store;
-    this.#isAtomic = reply.atomic || reply.revision.length > 0 || hasAtomicFlag(reply.context);
+    this.#isAtomic = reply.atomic || reply.revision.length > 0;
     this.#reply = reply;
     const base = reply.acceptsBase ? this.values.at(0) : undefined;
     this.#base = base && Buffer.from(base);
@@ -302,15 +300,6 @@ export class Entry {
       throw error;
     }
   }
-}
-
-/** For a missing key, the nodes and saved entries of release 0.1.3 mark an atomic keyspace only in the context. */
-function hasAtomicFlag(context: Buffer): boolean {
-  const format = context.at(0);
-  if (format !== 1 && format !== 2) return false;
-  // In format 2, a varint precedes the flags.
-  const before = format === 1 ? 0 : context.findIndex((byte, index) => index > 0 && byte < 0x80);
-  return ((context.at(before + 1) ?? 0) & ATOMIC_FLAG) !== 0;
 }
 
 function withTimeLeft(options: WriteOptions, { isExplicit, deadline }: Attempt): WriteOptions {

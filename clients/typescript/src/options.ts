@@ -54,10 +54,6 @@ export interface CallOptions {
   signal?: AbortSignal;
   /** The caller's span, in the W3C Trace Context format. An invalid one is ignored. */
   traceparent?: string;
-  /** @internal A put goes on without its condition when R primaries cannot check it. */
-  mayDropCondition?: boolean;
-  /** @internal A retry through `Uncertain` keeps the put's overlap check. */
-  keepsCheck?: boolean;
   /** @internal One attempt may take all the time, because the node is expected to work that long. */
   isSlow?: boolean;
   /** @internal The request skips the queue, and makes any number of attempts of at most this length. */

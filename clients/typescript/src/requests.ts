@@ -129,12 +129,6 @@ export function withoutBase(write: Write): Write {
   return write;
 }
 
-/** Keeps what a put replaces. An atomic key always has a context, and still takes that for a condition. */
-export function dropCondition(put: wire.PutRequest): void {
-  if (put.ifAbsent) [put.ifAbsent, put.blind] = [false, true];
-  else if (put.ifUnchangedSince.length > 0) [put.context, put.ifUnchangedSince] = [put.ifUnchangedSince, EMPTY];
-}
-
 export function remove(target: Target, options: WriteOptions & Basis): Write {
   checkBasis(options);
   const request: wire.DeleteRequest = {

@@ -2,7 +2,7 @@
 
 import type { Cluster, FailedAttempt } from "./cluster.js";
 import { Entry } from "./entry.js";
-import { BaseNeeded, NotEnoughReplicas, type PendingWrite, ServerError, Uncertain } from "./errors.js";
+import { BaseNeeded, type PendingWrite, ServerError, Uncertain } from "./errors.js";
 import { fromProblem, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
@@ -20,7 +20,6 @@ import type {
 } from "./options.js";
 import {
   apply,
-  dropCondition,
   isRerun,
   payloadBytes,
   quorum,
@@ -35,9 +34,6 @@ import { type Outcome, type QueryResult, toWritten, type Written } from "./resul
 import { causeOf, mayHaveApplied } from "./retry.js";
 import type { Placed } from "./routing.js";
 import { AT_LEAST_MAX, type Session } from "./session.js";
-
-/** One attempt that finds too few primaries may have met a partitioned node. After this many, they are down. */
-const CONDITION_ATTEMPTS = 2;
 
 /** Identifies a write for a lookup. */
 export type WriteId = { requestId: Uint8Array } | { dot: wire.Dot };
@@ -210,7 +206,6 @@ export class Store {
     const { earlier, failed, onWritten } = sending;
     let { firstSent } = sending;
     let isUncertain = earlier !== undefined || (failed !== undefined && mayHaveApplied(failed.error));
-    let lackedReplicas = 0;
     const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> =>
       link.write(attempt, "apply" in write ? "operation" : "other", (until, timeoutMs) => {
         firstSent ??= performance.now();
@@ -231,12 +226,6 @@ export class Store {
         } catch (error) {
           if (error instanceof BaseNeeded && message !== write) continue;
           isUncertain ||= mayHaveApplied(typed(error));
-          if (error instanceof NotEnoughReplicas) lackedReplicas++;
-          if ("put" in write) {
-            // A retry could overlap with an earlier attempt, and only a rerun could go on from `Changed`.
-            if (isUncertain && !write.put.updateRun) write.put.refuseOverlap = false;
-            if (options.mayDropCondition && lackedReplicas >= CONDITION_ATTEMPTS) dropCondition(write.put);
-          }
           throw error;
         }
       }
@@ -274,11 +263,7 @@ export class Store {
     const { key, sortKey, requestId } = targetOf(write);
     return {
       requestId,
-      retry: (earlier, options) => {
-        // Without a rerun, an overlap would keep the put uncertain forever.
-        if ("put" in write && !options.keepsCheck) write.put.refuseOverlap = false;
-        return this.write(write, this.options(options), { ...sending, earlier });
-      },
+      retry: (earlier, options) => this.write(write, this.options(options), { ...sending, earlier }),
       outcome: (dot, options) => this.outcome({ key, sortKey }, dot ? { dot } : { requestId }, this.options(options)),
     };
   }

@@ -38,8 +38,6 @@ export async function update(
       const entry = await keyspace.get(key, given);
       const round = await decide(entry);
       const options = keepMetadata(entry, keyspace.options(given), defaultContentType);
-      // Without a base for a three-way plugin, an unconditional put could overwrite a concurrent edit.
-      options.mayDropCondition &&= "edit" in round && (entry.mergesAtWrite || entry.acceptsBase);
       if ("edit" in round) {
         if (earlier && round.edit === null) throw new Changed("a delete cannot be an attempt of a put");
         const sent = performance.now();
@@ -79,7 +77,7 @@ export async function update(
     if (!earlier) throw cause;
     // The error would say that the update has had no effect, but this put cannot be taken back.
     try {
-      await earlier.error.retry({ ...earlier.options, keepsCheck: true, mayDropCondition: false });
+      await earlier.error.retry(earlier.options);
     } catch (error) {
       if (error instanceof Uncertain) error.cause = cause;
       throw error;

@@ -54,7 +54,7 @@ test("a failed rerun keeps the check", async (t) => {
     await result.retry();
     const [resent, retried] = puts.slice(-2);
     assert.deepEqual([resent.requestId, resent.value], [puts[0].requestId, puts[0].value]);
-    assert.deepEqual([resent.updateRun, resent.refuseOverlap, retried.refuseOverlap], [UPDATE_RUN_FIRST, true, false]);
+    assert.deepEqual([resent.updateRun, resent.refuseOverlap, retried.refuseOverlap], [UPDATE_RUN_FIRST, true, true]);
   }
 });
 
@@ -66,21 +66,5 @@ test("an unread duplicate is uncertain", async (t) => {
   for (const second of [5, 10]) {
     const { result } = await increment(t, [0, second], [DUPLICATE]);
     assert.ok(result instanceof Uncertain && result.cause instanceof InvalidArgument);
-  }
-});
-
-test("only reruns keep the check", async (t) => {
-  for (const acceptsReruns of [false, true]) {
-    const checks: boolean[] = [];
-    const replies = [failure({ uncertain: {} }), REFUSED, written()];
-    const db = await scripted(t, {
-      get: () => found(["0"], { mergesAtWrite: true, acceptsBase: true, acceptsReruns }),
-      put: (request) => replies[checks.push(request.refuseOverlap) - 1],
-    });
-    const document = db.keyspace("counts").document<number>("tea");
-    const error = await document.update(() => 1).catch((error: unknown) => error);
-    assert.ok(error instanceof Uncertain);
-    await error.retry();
-    assert.deepEqual(checks, [true, acceptsReruns, false]);
   }
 });

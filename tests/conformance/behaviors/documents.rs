@@ -2,7 +2,7 @@
 
 use super::Cell;
 use crate::{
-    driver::{Driver, with},
+    driver::{CLIENTS, Driver, with},
     eventually,
     rust::text,
 };
@@ -176,6 +176,18 @@ pub(super) async fn patch_of_a_read(cell: &mut Cell<'_>) -> Result<()> {
 
 pub(super) async fn patch_needs_merge_at_write(cell: &mut Cell<'_>) -> Result<()> {
     same!(cell.driver.code(cell.key.op("merge_patch", json!({"json": {}}))).await?, "invalid_argument");
+    Ok(())
+}
+
+/// Only HTTP and the command line offer this option by itself.
+pub(super) async fn overlap_is_always_checked(cell: &mut Cell<'_>) -> Result<()> {
+    if CLIENTS.contains(&cell.driver.client) {
+        return Ok(());
+    }
+    cell.begin_with(json!({"n": 0})).await?;
+    cell.another_client_sets("n", json!(5)).await?;
+    same!(cell.driver.code(cell.key.put(r#"{"n":1}"#, "refuse_overlap")).await?, "changed");
+    same!(cell.document().await?, json!({"n": 5}));
     Ok(())
 }
 

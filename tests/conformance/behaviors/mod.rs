@@ -83,6 +83,7 @@ pub(crate) const TABLE: &[Row] = table! {
     documents::patches => &[Resolver],
     documents::patch_of_a_read => &[Resolver],
     documents::patch_needs_merge_at_write => &[Siblings, MergeAtRead],
+    documents::overlap_is_always_checked => &[Lww, MergeAtRead],
     documents::conflict_callback => &[Undecided, Siblings],
     retries::repeated_put => REGISTERS,
     retries::repeated_condition => REGISTERS,

@@ -29,7 +29,7 @@ from merganser._retry import (
 from merganser._routing import Router
 from merganser._settings import Settings
 from merganser._transport import Transport, sleep
-from merganser.v1.kv_pb2 import GetReply, GetRequest, PutRequest, QueryReply, QueryRequest, WriteReply
+from merganser.v1.kv_pb2 import GetReply, GetRequest, QueryReply, QueryRequest, WriteReply
 
 T = TypeVar("T")
 
@@ -38,8 +38,6 @@ _FAILING_FOR = 5
 _SILENT_AFTER = 0.05
 # The part of its time that a request may spend on fetching the ring.
 _RING_SHARE = 0.1
-# One attempt that finds too few primaries may have met a partitioned node. After this many, they are down.
-_CONDITION_ATTEMPTS = 2
 
 
 class _RequestIds:
@@ -168,7 +166,6 @@ class Cluster:
         timeout: float,
         first_sent: float | None,
         *,
-        may_drop_condition: bool,
         urgent_attempt: float | None = None,
         deadline: float | None = None,
         on_attempt: Callable[[], None] | None = None,
@@ -177,12 +174,11 @@ class Cluster:
 
         With `urgent_attempt`, it skips the queue, and makes any number of attempts of at most that length.
         """
-        lacked_replicas = 0
         if first_sent is not None:
             note_unknown_effect(request)
 
         async def attempt(node: Node, limit: float) -> WriteReply:
-            nonlocal first_sent, lacked_replicas
+            nonlocal first_sent
             if on_attempt is not None:
                 on_attempt()
             earlier, first_sent = first_sent, first_sent or monotonic()
@@ -191,10 +187,6 @@ class Cluster:
             except errors.Error as error:
                 if may_have_had_effect(error):
                     note_unknown_effect(request)
-                elif may_drop_condition and isinstance(error, errors.NotEnoughReplicas):
-                    lacked_replicas += 1
-                    if lacked_replicas == _CONDITION_ATTEMPTS and isinstance(request, PutRequest):
-                        _drop_condition(request)
                 raise
 
         limit = min(self.settings.attempt_timeout, urgent_attempt or timeout)
@@ -362,11 +354,3 @@ class Cluster:
             if self._state is None or self._state.pid != os.getpid():
                 self._state = _Process(self.settings, blocking=self.blocking, parent=self._state)
             return self._state
-
-
-def _drop_condition(put: PutRequest) -> None:
-    """Keeps what a put replaces. An atomic key always has a context, and still takes that for a condition."""
-    if put.if_absent:
-        put.if_absent, put.blind = False, True
-    elif put.if_unchanged_since:
-        put.context, put.if_unchanged_since = put.if_unchanged_since, b""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from time import monotonic
 
@@ -15,9 +14,6 @@ from merganser._retry import is_retryable
 from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
-
-# A context's format, in format 2 a varint, and then flags with the highest bit set.
-_ATOMIC_HEADER = re.compile(rb"(\x01|\x02[\x80-\xff]*[\x00-\x7f])[\x80-\xff]")
 
 
 class Entry(Handle[Mode]):
@@ -34,8 +30,7 @@ class Entry(Handle[Mode]):
         self._key = key
         self._turns = Limiter(1, blocking=self._blocking)
         self._writes_begun = 0
-        # For a missing key, a node of release 0.1.3 marks an atomic keyspace only in the context.
-        self._is_atomic = reply.atomic or _ATOMIC_HEADER.match(reply.context) is not None
+        self._is_atomic = reply.atomic
         self._set(reply)
 
     @property

@@ -148,9 +148,10 @@ class Keyspace(Handle[Mode]):
 
         - By default, in a keyspace that merges at write, only those that changed the same part of the value.
           In other keyspaces, all do.
-        - With True, all do, which protects a rule across fields. That check needs R primaries.
+        - With True, all do, which protects a rule across fields.
         - With False, none do. The keyspace's policy settles the conflict, and may discard a change.
 
+        Where all writes count, and for a missing key, the check needs R primaries. Every retry repeats it.
         In an atomic keyspace all writes count, and the check is exact. Elsewhere, updates on both sides of a
         network partition can both succeed.
 

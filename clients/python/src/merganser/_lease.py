@@ -96,7 +96,6 @@ class _LeaseKey:
             request,
             timeout,
             first_sent,
-            may_drop_condition=False,
             urgent_attempt=self.term / _ATTEMPTS_PER_TERM,
         )
 

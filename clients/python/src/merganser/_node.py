@@ -159,9 +159,7 @@ class Node:
 
 def note_unknown_effect(request: WriteRequest) -> None:
     """Prepares a write for the attempts after one that may have been applied."""
-    if isinstance(request, kv.PutRequest) and not request.update_run:
-        request.refuse_overlap = False  # A retry could overlap with that attempt, and no rerun can follow.
-    elif isinstance(request, kv.ApplyRequest):
+    if isinstance(request, kv.ApplyRequest):
         # A key remembers a limited number of marks, so `Node.stamp` marks an operation only from now on.
         request.retry_of_ms_ago = 1
 

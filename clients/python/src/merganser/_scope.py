@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from copy import copy
 from dataclasses import dataclass
 from time import monotonic
 from typing import Literal, TypeAlias, TypedDict
@@ -75,24 +74,17 @@ class PendingWrite:
     first_sent: float
     on_written: Callable[[kv.WriteReply], None] | None
 
-    async def retry(self, earlier: errors.Uncertain, *, keep_check: bool = False) -> kv.WriteReply:
+    async def retry(self, earlier: errors.Uncertain) -> kv.WriteReply:
         try:
-            return await self.resend(keep_check=keep_check)
+            return await self.resend()
         except errors.Error as error:
             # The earlier call may have taken effect, which only a conclusive `Changed` rules out.
             raise self.attach(write_outcome([earlier, error])) from None
 
-    async def resend(self, deadline: float | None = None, *, keep_check: bool = False) -> kv.WriteReply:
+    async def resend(self, deadline: float | None = None) -> kv.WriteReply:
         """Like `retry`, but an error describes only the new attempts."""
-        if isinstance(self.request, kv.PutRequest) and not keep_check:
-            # Without a rerun, an overlap would keep the put uncertain forever.
-            self.request.refuse_overlap = False
         reply = await self.scope.cluster.write(
-            self.request,
-            self.scope.timeout,
-            self.first_sent,
-            may_drop_condition=self.scope.may_drop_condition and not keep_check,
-            deadline=deadline or self.scope.deadline(),
+            self.request, self.scope.timeout, self.first_sent, deadline=deadline or self.scope.deadline()
         )
         self.scope.record_write(self.request, reply)
         if self.on_written is not None:
@@ -123,18 +115,11 @@ class Scope:
         ttl = options.get("ttl")
         self._ttl_ms = None if ttl is None else milliseconds("ttl", ttl)
         self._content_type = options.get("content_type")
-        self.may_drop_condition = False
 
     def deadline(self) -> float | None:
         """Returns when a call that begins now must end. The default timeout starts only after the queue."""
         is_explicit = "timeout" in self.options or self.cluster.settings.is_timeout_explicit
         return monotonic() + self.timeout if is_explicit else None
-
-    def with_optional_conditions(self) -> Scope:
-        """Returns a copy whose puts go on without their conditions when R primaries cannot check them."""
-        scope = copy(self)
-        scope.may_drop_condition = True
-        return scope
 
     def get_request(self, key: KeyParts, *, siblings: bool = False, after: bytes = b"") -> kv.GetRequest:
         request = kv.GetRequest(keyspace=self.name, key=key[0], sort_key=key[1], read=self.read_quorum)
@@ -349,12 +334,7 @@ class Scope:
         began = first_sent or monotonic()
         try:
             reply = await self.cluster.write(
-                request,
-                self.timeout,
-                first_sent,
-                may_drop_condition=self.may_drop_condition,
-                deadline=deadline or self.deadline(),
-                on_attempt=on_attempt,
+                request, self.timeout, first_sent, deadline=deadline or self.deadline(), on_attempt=on_attempt
             )
         except errors.Error as error:
             self.record_failure(request, error)

@@ -197,7 +197,6 @@ class Document(_View[Mode]):
             ttl=ttl,
             content_type=None,
             default_content_type="application/json",
-            may_drop_condition=if_unchanged is None,
             resolve=None if on_conflict is None else partial(resolve, on_conflict),
             on_result=on_result,
         )

@@ -58,7 +58,6 @@ async def update(
     ttl: Duration | None,
     content_type: str | None,
     default_content_type: str = "",
-    may_drop_condition: bool = False,
     resolve: Callable[[Entry[Any]], Awaitable[Data]] | None = None,
     on_result: Callable[[Entry[Any]], None] = lambda _: None,
 ) -> Entry[Any]:
@@ -106,9 +105,6 @@ async def update(
                     # The caller would take `Uncertain` for the edit's outcome. The next read settles it.
                     pass
             else:
-                # Without a three-way plugin, an unconditional put could overwrite a concurrent edit.
-                if may_drop_condition and (reply.merges_at_write or reply.accepts_base):
-                    entry = Entry(scope.with_optional_conditions(), key, reply)
                 value = await change(entry)
                 try:
                     await put_edit(entry, value)
@@ -132,7 +128,7 @@ async def update(
             raise
         # The error would say that the update has had no effect, but this put cannot be taken back.
         try:
-            await earlier.write.retry(earlier.error, keep_check=True)
+            await earlier.write.retry(earlier.error)
         except errors.Uncertain as error:
             raise error from failure
         entry = earlier.entry

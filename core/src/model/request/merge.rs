@@ -2,7 +2,7 @@
 
 use crate::model::plugin::{MergeReport, PatchFormat};
 
-/// How a put is merged. Other keyspaces ignore these options, and refuse a patch or a rerun.
+/// How a put is merged. Other keyspaces refuse a patch or a rerun, and take `refuse_overlap` for a condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MergeOptions {
     /// The client can repeat the put with its base, so it may fail with `BaseNeeded`.

@@ -37,8 +37,8 @@ use crate::model::plugin::{PluginAnswer, World};
 use crate::model::quorum::{Count, Need, Scope};
 use crate::model::recent::ForwardedHere;
 use crate::model::request::{
-    Changes, Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness, UpdateRun,
-    Want, Watch, WriteId,
+    Basis, Changes, Level, MergeOptions, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness,
+    UpdateRun, Want, Watch, WriteId,
 };
 use crate::model::target::Target;
 use crate::model::version::Context;
@@ -162,7 +162,7 @@ impl Coordinator {
             // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
             *base = None;
         }
-        if let Operation::Put { merge, .. } = &mut request.operation
+        if let Operation::Put { merge, basis, .. } = &mut request.operation
             && !cluster_view.merges_at_write(&entry)
         {
             if merge.patch.is_some() {
@@ -172,6 +172,12 @@ impl Coordinator {
             if merge.update == Some(UpdateRun::Rerun) {
                 let reason = "a rerun needs a keyspace that merges at write";
                 return Err(Problem::InvalidArgument { field: "update_run", reason: reason.into() });
+            }
+            // Only a merge shows which parts overlap, so without one every concurrent write counts.
+            if merge.refuse_overlap
+                && let Basis::Context(context) = basis
+            {
+                *basis = Basis::Unchanged(std::mem::take(context));
             }
             *merge = MergeOptions::default();
         }
