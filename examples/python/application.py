@@ -7,8 +7,8 @@ import merganser
 
 
 def create_keyspaces(db: merganser.Client) -> None:
-    db.admin.create_keyspace("shop-carts", policy="json-merge", exist_ok=True, must_match=True)
-    db.admin.create_keyspace("shop-sales", policy="pn-counter", exist_ok=True, must_match=True)
+    db.admin.create_keyspace("shop-carts", policy="json-merge", exist_ok=True)
+    db.admin.create_keyspace("shop-sales", policy="pn-counter", exist_ok=True)
 
 
 Cart = dict[str, int]

@@ -10,7 +10,7 @@ async def main() -> None:
     nodes = os.environ.get("MERGANSER_NODE", "localhost:7401")
     tls = os.environ.get("MERGANSER_TLS", "merganser-data/client")
     async with merganser.aio.connect(nodes, tls=tls) as db:
-        await db.admin.create_keyspace("hits", policy="lattice:pn-counter", exist_ok=True, must_match=True)
+        await db.admin.create_keyspace("hits", policy="lattice:pn-counter", exist_ok=True)
         visits = db.keyspace("hits").counter("visits")
 
         async def visit() -> None:

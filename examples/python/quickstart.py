@@ -8,7 +8,7 @@ nodes = os.environ.get("MERGANSER_NODE", "localhost:7401")
 tls = os.environ.get("MERGANSER_TLS", "merganser-data/client")
 
 with merganser.connect(nodes, tls=tls) as db:
-    db.admin.create_keyspace("carts", policy="siblings", exist_ok=True, must_match=True)
+    db.admin.create_keyspace("carts", policy="siblings", exist_ok=True)
     carts = db.keyspace("carts")
 
     # Two writers read the same version, so both of their writes are kept.
@@ -20,7 +20,7 @@ with merganser.connect(nodes, tls=tls) as db:
     carts.update("ada", lambda values: b",".join(sorted(values)))
     print(carts.get("ada").value)  # b'milk,tea'
 
-    db.admin.create_keyspace("hits", policy="lattice:pn-counter", exist_ok=True, must_match=True)
+    db.admin.create_keyspace("hits", policy="lattice:pn-counter", exist_ok=True)
     home = db.keyspace("hits").counter("home")
     home.add(1)  # counts once, even if it is retried
     print(home.get())

@@ -48,7 +48,7 @@ class Shop:
 
     def create_keyspaces(self) -> None:
         for name, policy in KEYSPACES.items():
-            self.db.admin.create_keyspace(name, policy=policy, exist_ok=True, must_match=True)
+            self.db.admin.create_keyspace(name, policy=policy, exist_ok=True)
 
     def add_item(self, item: str, quantity: int) -> None:
         """Puts a new item on sale. An existing item keeps its stock."""

@@ -3,8 +3,8 @@
 import { type Client, Uncertain } from "merganser";
 
 export async function createKeyspaces(db: Client): Promise<void> {
-  await db.createKeyspace("shop-carts", { policy: "json-merge" }, { ifAbsent: true, mustMatch: true });
-  await db.createKeyspace("shop-sales", { policy: "pn-counter" }, { ifAbsent: true, mustMatch: true });
+  await db.createKeyspace("shop-carts", { policy: "json-merge" }, { ifAbsent: true });
+  await db.createKeyspace("shop-sales", { policy: "pn-counter" }, { ifAbsent: true });
 }
 
 type Cart = Record<string, number>;

@@ -8,7 +8,7 @@ import * as Y from "yjs";
 
 const nodes = process.env.MERGANSER_NODE ?? "localhost:7401";
 const db = await connect(nodes, { tls: process.env.MERGANSER_TLS ?? "merganser-data/client" });
-await db.createKeyspace("pads", { policy: "yjs" }, { ifAbsent: true, mustMatch: true });
+await db.createKeyspace("pads", { policy: "yjs" }, { ifAbsent: true });
 const pads = db.keyspace("pads");
 const key = randomUUID();
 

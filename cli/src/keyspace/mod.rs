@@ -36,11 +36,11 @@ enum Action {
     Create {
         /// The name of the keyspace.
         name: String,
-        /// If the keyspace already exists, leave its settings as they are and succeed, with a warning if a given one differs.
+        /// Succeed if the keyspace already exists and has the given settings.
         #[arg(long)]
         if_absent: bool,
-        /// With --if-absent, fail if a given setting differs.
-        #[arg(long, requires = "if_absent")]
+        /// Has no effect: --if-absent always compares the settings.
+        #[arg(long, hide = true, requires = "if_absent")]
         must_match: bool,
         #[command(flatten)]
         settings: Settings,
@@ -358,7 +358,7 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
         _ => (admin, Vec::new()),
     };
     let keyspace = match args.action {
-        Action::Create { name, if_absent, must_match, settings } => {
+        Action::Create { name, if_absent, must_match: _, settings } => {
             let zeroed = settings.resets(&[]);
             let wanted = settings.into_wire(output)?;
             let mut settings = wanted.clone();
@@ -369,13 +369,7 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             match compiling::after(create, &admin, global, output).await {
                 Err(Error::AlreadyExists { .. }) if if_absent => {
                     let existing = admin.keyspace(&name).await?;
-                    match check_settings(&existing, &wanted, &zeroed) {
-                        Ok(()) => {}
-                        Err(Error::AlreadyExists { what }) if !must_match => {
-                            output.warn(format!("warning: {what}"))
-                        }
-                        Err(error) => return Err(error.into()),
-                    }
+                    check_settings(&existing, &wanted, &zeroed)?;
                     output.note(format!("{name} already exists, and keeps its settings"));
                     let existing = compiling::after(async { Ok(existing) }, &admin, global, output).await?;
                     return print_keyspace(&existing, output);

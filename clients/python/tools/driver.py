@@ -192,9 +192,7 @@ class Driver:
                 }
             case "ensure_keyspace", _:
                 wanted = {"policy": command["policy"], "ttl": command["ttl_ms"] / 1000}
-                await done(
-                    self.db.admin.create_keyspace(command["name"], exist_ok=True, must_match=True, **wanted)
-                )
+                await done(self.db.admin.create_keyspace(command["name"], exist_ok=True, **wanted))
             case "attach", _:
                 settings = {name: command[name] for name in ("policy", "compaction")}
                 settings["conflict_log"] = command["conflict_log_ms"] / 1000

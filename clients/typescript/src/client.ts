@@ -31,9 +31,9 @@ interface PolicyOptions extends CallOptions {
 }
 
 export interface CreateKeyspaceOptions extends PolicyOptions {
-  /** Returns an existing keyspace of this name instead of failing, with a warning if a given setting differs. */
+  /** Returns an existing keyspace of this name if it has the given settings, and else fails with `AlreadyExists`. */
   ifAbsent?: boolean;
-  /** With `ifAbsent`, fails with `AlreadyExists` if a given setting differs. */
+  /** @deprecated It has no effect: `ifAbsent` always compares the settings. */
   mustMatch?: boolean;
 }
 
@@ -125,9 +125,7 @@ export class Client {
       keyspace = await this.describeKeyspace(name, options);
       const different = differences(settings, keyspace);
       if (different.length > 0) {
-        const message = `keyspace ${name} already exists with other settings: ${different.join(", ")}`;
-        if (options.mustMatch) throw new AlreadyExists(message);
-        process.emitWarning(message, "MerganserWarning");
+        throw new AlreadyExists(`keyspace ${name} already exists with other settings: ${different.join(", ")}`);
       }
     }
     return this.#waitUntilPrepared(keyspace, options);

@@ -150,9 +150,8 @@ test("an existing keyspace is accepted only on request", async (t) => {
   });
   await assert.rejects(db.createKeyspace("carts"), AlreadyExists);
   assert.equal((await db.createKeyspace("carts", {}, { ifAbsent: true })).settings.policy, "lww");
-  const warn = t.mock.method(process, "emitWarning", () => undefined);
-  await db.createKeyspace("carts", { policy: "atomic", durability: "sync" }, { ifAbsent: true });
-  assert.match(String(warn.mock.calls[0].arguments[0]), /other settings: policy$/);
+  const other = db.createKeyspace("carts", { policy: "atomic", durability: "sync" }, { ifAbsent: true });
+  await assert.rejects(other, /other settings: policy$/);
 });
 
 test("an abort or closing the client ends a waiting watch", async (t) => {

@@ -188,7 +188,7 @@ async function perform(command: Command): Promise<object> {
     }
     case "ensure_keyspace": {
       const settings = { policy: command.policy, ttlMs: command.ttl_ms };
-      return kept(db).createKeyspace(command.name, settings, { ifAbsent: true, mustMatch: true }).then(nothing);
+      return kept(db).createKeyspace(command.name, settings, { ifAbsent: true }).then(nothing);
     }
     case "configure_keyspace": {
       const { settings } = await kept(db).configureKeyspace(command.name, { siblingsMax: command.siblings_max });

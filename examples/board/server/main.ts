@@ -33,7 +33,7 @@ await db.listKeyspaces().catch(cannotConnect);
 
 async function keyspace(name: string, policy: string): Promise<Keyspace> {
   await db
-    .createKeyspace(name, { policy }, { ifAbsent: true, mustMatch: true, timeoutMs: CREATE_TIMEOUT_MS })
+    .createKeyspace(name, { policy }, { ifAbsent: true, timeoutMs: CREATE_TIMEOUT_MS })
     .catch((error: Error) => fail(`Cannot create the keyspace ${name}: ${error.message}`));
   return db.keyspace(name);
 }

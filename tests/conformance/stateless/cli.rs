@@ -146,7 +146,7 @@ impl Cli {
 
     async fn ensure_keyspace(&self, command: &Value) -> Result<Value> {
         let mut program = self.program();
-        program.args(["keyspace", "create", text(&command["name"]), "--if-absent", "--must-match"]);
+        program.args(["keyspace", "create", text(&command["name"]), "--if-absent"]);
         let ttl = if command["ttl_ms"] == 0 { "never".into() } else { format!("{}ms", command["ttl_ms"]) };
         administer(program.args(["--policy", text(&command["policy"]), "--ttl", &ttl])).await
     }

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -93,13 +92,13 @@ class Admin(Handle[Mode]):
         name: str,
         *,
         exist_ok: bool = False,
-        must_match: bool = False,
+        must_match: bool = True,
         allow_unlawful_plugin: bool = False,
         **settings: Unpack[KeyspaceSettings],
     ) -> ks.Keyspace:
-        """Creates a keyspace. With `exist_ok`, an existing one is returned.
+        """Creates a keyspace. With `exist_ok`, an existing one is returned if it has the given settings.
 
-        If that differs in a given setting, a warning is logged. With `must_match`, `AlreadyExists` is raised.
+        Otherwise `AlreadyExists` names those that differ. `must_match` has no effect.
 
         It waits until the reachable nodes of the client's datacenter have compiled the plugin, because puts
         are neither validated nor merged before that. After a timeout, `prepared` lists those that have not.
@@ -116,9 +115,7 @@ class Admin(Handle[Mode]):
             fields = [f"{field}_ms" if field in _DURATIONS else field for field in settings]
             if different := differences(request.settings, fields, keyspace):
                 message = f"keyspace {name} already exists with other settings: {', '.join(different)}"
-                if must_match:
-                    raise errors.AlreadyExists(message) from None
-                logging.getLogger("merganser").warning(message)
+                raise errors.AlreadyExists(message) from None
         return await self._wait_until_prepared(keyspace)
 
     @operation
