@@ -321,17 +321,18 @@ def test_loopback_bypasses_the_proxy(node):
     assert len(node.requests["Get"]) == 1
 
 
-def test_an_edit_in_place_that_returns_a_part_warns(db, node, done, caplog):
-    node.replies["Get"] = [found(b'{"data":{"id":1}}')] * 4
-    node.replies["Put"] = [kv.WriteReply(context=b"put")] * 4
-    for edit, warnings in (
-        (lambda old: old["data"], 0),
-        (lambda old: dict(old.pop("data")), 0),
-        (lambda old: old.pop("data"), 1),
-        (lambda old: old.setdefault("owner", {"id": 1}), 2),
+def test_an_edit_that_returns_a_part_is_refused(db, node, done):
+    node.replies["Get"] = [found(b'{"todo":[{"id":1}],"owner":{}}')] * 4
+    board = db.keyspace("k").document("a")
+    for edit in (
+        lambda old: old["todo"].pop(),
+        lambda old: old.setdefault("owner", {"id": 1}),
+        lambda old: old.setdefault("editor", {"id": 1}),
     ):
-        assert done(db.keyspace("k").document("a").update(edit)) == {"id": 1}
-        assert caplog.text.count("returned a part") == warnings
+        with pytest.raises(merganser.InvalidArgument, match="a part of the document"):
+            done(board.update(edit))
+    assert not node.requests["Put"]
+    assert done(board.update(lambda old: dict(old["todo"].pop()))) == {"id": 1}
 
 
 def test_a_scan_warns_once_of_a_prefix(db, node, done, caplog):

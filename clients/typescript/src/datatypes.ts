@@ -1,6 +1,5 @@
 // Typed handles on one key of a keyspace with a built-in plugin.
 
-import { isDeepStrictEqual } from "node:util";
 import type { Entry } from "./entry.js";
 import { InvalidArgument, InvalidValue, ServerError, Unresolved } from "./errors.js";
 import { type Dot, State } from "./generated/merganser/v1/kv.js";
@@ -145,6 +144,9 @@ export class JsonDocument<T = Json> extends Handle {
    * Writes and returns what `edit` makes of the document. The result does not include concurrent writes that it was
    * merged with. Untouched numbers keep all their digits. See `Keyspace.update` for when `edit` runs again, and for the
    * expiry and the content type. Without `onConflict`, siblings fail with `Unresolved`.
+   *
+   * A result that looks like the byproduct of an edit in place fails with `InvalidArgument`: a part of the document
+   * (return a copy if you mean that), anything but an object for an object, or a primitive value for an array.
    */
   async update(
     edit: (document: T | undefined) => T | Promise<T>,
@@ -159,17 +161,13 @@ export class JsonDocument<T = Json> extends Handle {
       const given = entry.json();
       const formerParts = partsOf(given);
       document = await edit(given as T | undefined);
-      const returnsOther = document !== given && !isDeepStrictEqual(given, entry.json());
       // `(board) => board.todo.push(card)` would otherwise replace the board with a number.
-      const isByproduct = returnsOther && kindOf(document) !== kindOf(given);
-      if (document === undefined || isByproduct) throw new InvalidArgument("`edit` must return the edited document");
-      // `(board) => board.todo.pop()` is a mistake too, but looks like a migration that unwraps a document.
-      if (returnsOther && (formerParts.has(document) || partsOf(given).has(document))) {
-        process.emitWarning(
-          "`edit` changed the document and returned a part of it, which replaces the whole; " +
-            "return the document, or a copy of the part",
-          "MerganserWarning",
-        );
+      if (document === undefined || nesting(document) < nesting(given)) {
+        throw new InvalidArgument("`edit` must return the edited document");
+      }
+      // `(board) => board.todo.pop()` would replace it with one card.
+      if (document !== given && (formerParts.has(document) || partsOf(given).has(document))) {
+        throw new InvalidArgument("`edit` returned a part of the document; return all of it, or a copy of the part");
       }
       return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
     };
@@ -182,9 +180,10 @@ export class JsonDocument<T = Json> extends Handle {
   }
 }
 
-function kindOf(value: unknown): string {
-  if (value === null) return "null";
-  return Array.isArray(value) ? "array" : typeof value;
+/** Ranks an object above an array, and that above any other value. */
+function nesting(value: unknown): number {
+  if (typeof value !== "object" || value === null) return 0;
+  return Array.isArray(value) ? 1 : 2;
 }
 
 /** Returns a document and all objects and arrays in it. */

@@ -239,18 +239,17 @@ test("an edit in place must return the document", async (t) => {
   const puts: wire.PutRequest[] = [];
   const db = await scripted(t, { get: () => found(["[1]"]), put: recording(puts) });
   const list = db.keyspace("lists").document<unknown>("ada");
-  for (const edit of [(old: unknown) => (old as number[]).push(2), () => undefined]) {
+  for (const edit of [(old: unknown) => (old as number[]).push(2), () => undefined, () => 3]) {
     await assert.rejects(list.update(edit), /must return the edited document/);
   }
-  await list.update(() => 3);
+  await list.update((items) => ({ items }));
   assert.deepEqual(
     puts.map(({ value }) => String(value)),
-    ["3"],
+    ['{"items":[1]}'],
   );
 });
 
-test("an edit in place that returns a part warns", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => undefined);
+test("an edit in place that returns a byproduct is refused", async (t) => {
   const puts: wire.PutRequest[] = [];
   const db = await scripted(t, { get: () => found(['{"cards":[{"id":1}]}']), put: recording(puts) });
   type Board = { cards: object[]; owner?: object | null };
@@ -259,18 +258,18 @@ test("an edit in place that returns a part warns", async (t) => {
   const edits: ((old: Board) => unknown)[] = [
     (old) => old.cards.pop(),
     (old) => (old.owner = { name: "Ada" }),
-    (old) => Object.assign(old.cards[0], { done: true }),
+    (old) => Object.assign(old.cards[0], { id: 1 }),
+    (old) => (old.owner = null),
+    (old) => old.cards.splice(1, 1),
+    (old) => delete old.owner,
   ];
-  for (const edit of edits) await update(edit);
-  const refused = update((old) => (old.owner = null));
-  await assert.rejects(refused, /must return the edited document/);
-  await update((old) => old.cards[0]);
+  for (const edit of edits) await assert.rejects(update(edit), InvalidArgument);
+  await update((old) => ({ ...old.cards[0] }));
   await update((old) => ({ ...old, last: old.cards.pop() }));
   assert.deepEqual(
     puts.map(({ value }) => String(value)),
-    ['{"id":1}', '{"name":"Ada"}', '{"id":1,"done":true}', '{"id":1}', '{"cards":[],"last":{"id":1}}'],
+    ['{"id":1}', '{"cards":[],"last":{"id":1}}'],
   );
-  assert.equal(warn.mock.callCount(), edits.length);
 });
 
 test("a scan warns once of a partition that looks like a prefix", async (t) => {

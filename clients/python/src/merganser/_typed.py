@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
@@ -155,6 +154,8 @@ class Document(_View[Mode]):
     ) -> dict[str, Any]:
         """Replaces the document (`{}` if missing) with `change(document)`, and returns the result.
 
+        To replace the document with one of its parts, return a copy. The part itself is taken for a mistake.
+
         Numbers that `change` does not touch keep all their digits. See `Keyspace.update` for `if_unchanged`
         and `ttl`, and for how often `change` is called.
 
@@ -170,12 +171,10 @@ class Document(_View[Mode]):
             given = {} if value is None else _document(value, numbers.parse)
             former_parts = _parts_of(given)
             document = await call_change(self._scope, change, given)
-            # `lambda board: board["todo"].pop()` is a mistake, but `lambda old: old.pop("data")` is not.
-            is_part = document is not given and id(document) in former_parts | _parts_of(given)
-            if is_part and given != _document(value or b"{}"):
-                logging.getLogger("merganser").warning(
-                    "`change` edited the document and returned a part of it, which replaces the whole; "
-                    "return the document, or a copy of the part"
+            # `lambda board: board["todo"].pop()` would otherwise replace the board with one card.
+            if document is not given and id(document) in former_parts | _parts_of(given):
+                raise invalid(
+                    "change", "it returned a part of the document; return all of it, or a copy of the part"
                 )
             return _text_of("change", document, numbers)
 
