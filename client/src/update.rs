@@ -130,23 +130,21 @@ impl Keyspace {
 impl Entry {
     /// Returns the value, or `None` if the key is missing or deleted.
     ///
-    /// Fails with [`Error::Unresolved`] if the key has siblings. In that case, merge [`Entry::siblings`] and
-    /// write the result with [`Entry::put`].
+    /// Fails with [`Error::Unresolved`] if the key has siblings or unmerged operands. Merge siblings from
+    /// [`Entry::siblings`], and write the result with [`Entry::put`].
     pub fn value(&self) -> Result<Option<&Bytes>, Error> {
-        // Unvalidated and quarantined operands are listed next to the value, but do not conflict with it.
-        let shown: Vec<&Sibling> = self.siblings.iter().filter(|sibling| sibling.apart.is_empty()).collect();
-        match (self.state, shown.as_slice()) {
-            (State::Found, [one]) => Ok(one.value()),
-            (State::Found, _) => {
-                let several = &self.siblings;
-                let why = match &self.resolution {
-                    Resolution::Unresolved { reason } => reason.as_str(),
-                    _ => "the keyspace keeps siblings",
-                };
-                let reason = format!("{} concurrent versions ({why})", several.len());
+        match (self.state, &self.resolution, self.siblings.as_slice()) {
+            (State::NotFound | State::Deleted, ..) => Ok(None),
+            // The answer to a query lists none of the operands that it lacks.
+            (_, Resolution::Unresolved { reason }, [_]) => Err(Error::Unresolved { reason: reason.clone() }),
+            (_, Resolution::Unresolved { reason }, all) => {
+                Err(Error::Unresolved { reason: format!("{} concurrent versions ({reason})", all.len()) })
+            }
+            (_, _, [one]) if one.apart.is_empty() => Ok(one.value()),
+            (_, _, all) => {
+                let reason = format!("{} concurrent versions (the keyspace keeps siblings)", all.len());
                 Err(Error::Unresolved { reason })
             }
-            (State::NotFound | State::Deleted, _) => Ok(None),
         }
     }
 

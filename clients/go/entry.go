@@ -69,24 +69,22 @@ func isTombstone(sibling *pb.Sibling) bool {
 func (e *Entry) Found() bool { return e.found }
 
 // Value returns the key's single value. It fails with [ErrNotFound] if the key is missing or deleted, and with
-// [ErrUnresolved] if it has siblings: merge [Entry.Values] then, and write the result with [Entry.Put].
+// [ErrUnresolved] if it has siblings or unmerged operands. Merge siblings from [Entry.Values], and write the result
+// with [Entry.Put].
 func (e *Entry) Value() ([]byte, error) {
-	var last *pb.Sibling
-	versions := 0
-	for _, sibling := range e.Siblings {
-		// Operands that a lattice keeps apart do not conflict with its value.
-		if sibling.GetApart() == "" {
-			last, versions = sibling, versions+1
-		}
-	}
-	switch {
-	case !e.found || versions == 1 && isTombstone(last):
+	if !e.found {
 		return nil, notFound(e.Key)
-	case versions != 1:
-		why := cmp.Or(e.Resolution.GetReason(), "they are kept as siblings")
-		return nil, errorf(ErrUnresolved, "the key %q has %d concurrent versions: %s", e.Key, len(e.Siblings), why)
 	}
-	return last.GetValue(), nil
+	if err := checkResolved(e.Resolution); err != nil {
+		return nil, err
+	}
+	if len(e.Siblings) != 1 || e.Siblings[0].GetApart() != "" {
+		return nil, errorf(ErrUnresolved, "the key %q has %d concurrent versions", e.Key, len(e.Siblings))
+	}
+	if isTombstone(e.Siblings[0]) {
+		return nil, notFound(e.Key)
+	}
+	return e.Siblings[0].GetValue(), nil
 }
 
 // Values returns the values of all siblings, without tombstones and without the operands that a lattice keeps

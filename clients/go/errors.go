@@ -47,7 +47,7 @@ const (
 	ErrUnknownDatacenter Code = "unknown_datacenter" // See [LocalDatacenter].
 	ErrUnknownKeyspace   Code = "unknown_keyspace"
 	ErrUnknownSeal       Code = "unknown_seal" // The nodes do not know the key that signed a context.
-	ErrUnresolved        Code = "unresolved"   // One value was required, but the key has siblings.
+	ErrUnresolved        Code = "unresolved"   // One value was required, but the key has siblings or unmerged operands.
 )
 
 func (c Code) Error() string { return string(c) }

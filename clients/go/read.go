@@ -135,7 +135,8 @@ func (g *get) finish(ctx context.Context, err *Error) (*Entry, error) {
 }
 
 // Query queries the state of a replicated type through its plugin, which defines the format of path and of the
-// result. An empty path selects the whole state. It fails with [ErrNotFound] if the key has no value.
+// result. An empty path selects the whole state. It fails with [ErrNotFound] if the key has no value, and with
+// [ErrUnresolved] if the result would lack a write that is quarantined or not yet validated.
 func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -159,6 +160,9 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 	if err == nil {
 		err = k.session.recordRead(key, reply.GetContext(), message.GetAtLeast(), reply.GetHeedsAtLeast())
 	}
+	if err == nil {
+		err = checkResolved(reply.GetResolution())
+	}
 	if err == nil && reply.GetState() != pb.State_STATE_FOUND {
 		err = notFound(key)
 	}
@@ -167,6 +171,15 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 		return nil, err
 	}
 	return reply.GetResult(), nil
+}
+
+// checkResolved fails if a read has not merged everything that its key holds.
+func checkResolved(resolution *pb.Resolution) *Error {
+	if resolution.GetKind() != pb.Resolution_KIND_UNRESOLVED {
+		return nil
+	}
+	detail := &pb.Unresolved{Reason: resolution.GetReason(), Cause: resolution.GetCause()}
+	return fromProblem(&pb.Problem{Message: "the key is unresolved: " + detail.Reason, Detail: &pb.Problem_Unresolved{Unresolved: detail}})
 }
 
 func notFound(key string) *Error { return errorf(ErrNotFound, "the key %q has no value", key) }

@@ -274,10 +274,10 @@ for (const { name, policy } of libraries) {
       };
       const replaceWithTemplate = (t, tab) => {
         // The gateway's queries wait, so that it never finds the key absent.
-        const { query } = Keyspace.prototype;
+        const { queryPartial } = Keyspace.prototype;
         const replacing = truncate().then(() => storeTemplate(tab));
-        t.mock.method(Keyspace.prototype, "query", function (...args) {
-          return replacing.then(() => query.apply(this, args));
+        t.mock.method(Keyspace.prototype, "queryPartial", function (...args) {
+          return replacing.then(() => queryPartial.apply(this, args));
         });
         return replacing;
       };

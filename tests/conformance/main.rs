@@ -112,6 +112,7 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         wire::an_update_sends_the_expiry,
         wire::options_reach_the_node,
         wire::an_entry_writes_with_its_newest_context,
+        wire::a_partial_value_is_unresolved,
         wire::an_update_reads_again_after_a_change,
         wire::a_large_reply_is_streamed,
         wire::a_scan_follows_empty_pages,

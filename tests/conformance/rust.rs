@@ -518,7 +518,8 @@ fn items<T>(results: Vec<Result<T, Error>>, describe: impl Fn(&T) -> Value) -> V
 }
 
 fn describe(entry: &Entry) -> Value {
-    let values = entry.siblings().iter().filter_map(|sibling| sibling.value());
+    let merged = entry.siblings().iter().filter(|sibling| sibling.apart.is_empty());
+    let values = merged.filter_map(|sibling| sibling.value());
     let mut described = json!({"values": Value::from_iter(values.map(|value| encode(value)))});
     if let Some(revision) = entry.revision() {
         described["revision"] = revision.to_string().into();

@@ -65,6 +65,7 @@ pub(crate) enum Answer {
     /// A healthy answer that waits for a notification.
     After(Arc<Notify>),
     Get(v1::GetReply),
+    Queried(v1::QueryReply),
     Frames(Vec<v1::get_frame::Frame>),
     Page(v1::ScanReply),
     Polled(v1::WatchReply),
@@ -457,8 +458,10 @@ impl kv_server::Kv for Node {
     }
 
     async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<v1::QueryReply> {
-        self.call(request, |query| Some(Asked::Query(query))).await?;
-        unscripted()
+        match self.call(request, |query| Some(Asked::Query(query))).await? {
+            Answer::Queried(reply) => Ok(Response::new(reply)),
+            _ => unscripted(),
+        }
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Reply<v1::WatchReply> {

@@ -112,6 +112,34 @@ pub(crate) async fn an_entry_writes_with_its_newest_context(
     Ok(())
 }
 
+pub(crate) async fn a_partial_value_is_unresolved(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    let kind = v1::resolution::Kind::Unresolved.into();
+    let resolution = Some(v1::Resolution { kind, reason: "a:1 is apart".into(), ..Default::default() });
+    for (op, result) in [("query", "1"), ("counter_get", "1"), ("set_members", "[]"), ("map_get", "{}")] {
+        let (state, resolution) = (v1::State::Found.into(), resolution.clone());
+        script.answer([Answer::Queried(v1::QueryReply {
+            state,
+            result: result.into(),
+            resolution,
+            ..Default::default()
+        })]);
+        let reply = driver.send(&ada().op(op, json!({"path": ""}))).await?;
+        same!((op, &reply["error"]), (op, &json!("unresolved")));
+        ensure!(reply["message"].to_string().contains("a:1 is apart"), "{reply}");
+    }
+
+    // A get lists the operands that are apart, and the answer to the query of a scan or watch does not.
+    let mut listed = found(&["merged", "operand"], "read");
+    listed.siblings[1].apart = "quarantined".into();
+    for reply in [listed, found(&["merged"], "read")] {
+        script.answer([Answer::Get(v1::GetReply { resolution: resolution.clone(), ..reply })]);
+        same!(driver.ok(ada().get()).await?["values"], json!(["merged"]));
+        same!(driver.code(json!({"op": "value"})).await?, "unresolved");
+    }
+    Ok(())
+}
+
 pub(crate) async fn an_update_reads_again_after_a_change(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({"attempts_max": 2})).await?;
     let update = ada().op("update", json!({"append": "c"}));

@@ -1,8 +1,8 @@
 //! Counters, which must count each acknowledged increment once, and each uncertain one at most once.
 
 use super::ledger::{Ledger, increment, is_uncertain};
-use anyhow::{Result, bail};
-use merganser_client::{Keyspace, Resolution, State};
+use anyhow::Result;
+use merganser_client::{Keyspace, State};
 use std::cell::Cell;
 
 const COUNTERS: usize = 500;
@@ -52,9 +52,6 @@ impl Counters {
         let Increments { acknowledged, possible } = &self.increments[number];
         let (key, least) = (key(number), acknowledged.get());
         let answer = self.keys.query(&key, "").await?;
-        if let Resolution::Unresolved { reason } = &answer.resolution {
-            bail!("the total of {key} is incomplete: {reason}");
-        }
         let total: u64 =
             if answer.state == State::Found { std::str::from_utf8(&answer.result)?.parse()? } else { 0 };
         ledger.check_between(&key, total, least, possible.get());

@@ -53,7 +53,7 @@ pub(crate) fn receipt_json(receipt: &proto::Receipt) -> Value {
     })
 }
 
-pub(super) fn resolution_json(resolution: &Resolution) -> Value {
+fn resolution_json(resolution: &Resolution) -> Value {
     match resolution {
         Resolution::NoneNeeded => json!({ "kind": "none_needed" }),
         Resolution::Resolved { plugin_hash, policy_epoch } => {

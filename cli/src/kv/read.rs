@@ -1,6 +1,6 @@
 //! `get` and `query`.
 
-use super::json::{acks_json, entry_json, expires_at_ms, resolution_json, state_name};
+use super::json::{acks_json, entry_json, expires_at_ms, state_name};
 use super::text::{describe, discarded};
 use crate::{
     args::{Global, Read},
@@ -80,7 +80,8 @@ pub(crate) async fn get(args: GetArgs, global: &Global, output: Output) -> Resul
     let exit = match (entry.state(), entry.value(), args.siblings) {
         (_, _, true) if !entry.siblings().is_empty() => Exit::Ok,
         (State::Found, Err(_), _) => Exit::Siblings,
-        (state, ..) => exit_of(state, entry.resolution()),
+        (State::Found, ..) => Exit::Ok,
+        (State::NotFound | State::Deleted, ..) => Exit::NotFound,
     };
     if output.json {
         output.result(String::new, || entry_json(&entry))?;
@@ -140,16 +141,12 @@ pub(crate) async fn query(args: QueryArgs, global: &Global, output: Output) -> R
         Some(context) => keys.query_after(&key, args.path, &context).await?,
         None => keys.query(&key, args.path).await?,
     };
-    if let Resolution::Unresolved { reason } = &answer.resolution {
-        output.note(format!("the key is unresolved: {reason}"));
-    }
     if output.json {
         output.result(String::new, || {
             json!({
                 "state": state_name(answer.state),
                 "result": bytes_json(&answer.result),
                 "expires_at_ms": expires_at_ms(answer.expiry()),
-                "resolution": resolution_json(&answer.resolution),
                 "acks": acks_json(&answer.acks),
             })
         })?;
@@ -158,27 +155,5 @@ pub(crate) async fn query(args: QueryArgs, global: &Global, output: Output) -> R
     } else {
         output.note("not found");
     }
-    Ok(exit_of(answer.state, &answer.resolution))
-}
-
-/// An unresolved replicated type has a value, but one that lacks operands.
-fn exit_of(state: State, resolution: &Resolution) -> Exit {
-    match (state, resolution) {
-        (_, Resolution::Unresolved { .. }) => Exit::Siblings,
-        (State::Found, _) => Exit::Ok,
-        (State::NotFound | State::Deleted, _) => Exit::NotFound,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_value_that_lacks_operands_is_no_success() {
-        let unresolved = Resolution::Unresolved { reason: "an operand is quarantined".into() };
-        assert_eq!(exit_of(State::Found, &unresolved), Exit::Siblings);
-        assert_eq!(exit_of(State::Found, &Resolution::NoneNeeded), Exit::Ok);
-        assert_eq!(exit_of(State::Deleted, &Resolution::NoneNeeded), Exit::NotFound);
-    }
+    Ok(if answer.state == State::Found { Exit::Ok } else { Exit::NotFound })
 }

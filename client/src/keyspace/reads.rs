@@ -25,9 +25,6 @@ pub struct Queried {
     pub result: Bytes,
     /// The context of the state that was queried.
     pub context: Context,
-    /// [`Resolution::Unresolved`] if some operands of the key are not part of the queried state; the reason
-    /// lists them and says why.
-    pub resolution: Resolution,
     /// The replicas that responded.
     pub acks: v1::Acks,
 }
@@ -161,6 +158,8 @@ impl Keyspace {
     }
 
     /// Queries the state of a replicated type through its plugin. An empty `path` selects the whole state.
+    ///
+    /// Fails with [`Error::Unresolved`] if the answer would lack a write that is quarantined or not yet validated.
     pub async fn query(&self, key: impl AsRef<[u8]>, path: impl Into<Bytes>) -> Result<QueryResult, Error> {
         self.query_of(key, path.into(), Bytes::new()).await
     }
@@ -213,13 +212,10 @@ impl Keyspace {
         let context =
             Context::new(reply.context, Details { expires_at_ms: reply.expires_at_ms, ..Details::default() });
         self.update_session(&key, &covered, &context);
-        Ok(QueryResult {
-            state,
-            result: reply.result,
-            context,
-            resolution: Resolution::from_wire(reply.resolution),
-            acks: reply.acks.unwrap_or_default(),
-        })
+        if let Resolution::Unresolved { reason } = Resolution::from_wire(reply.resolution) {
+            return Err(Error::Unresolved { reason });
+        }
+        Ok(QueryResult { state, result: reply.result, context, acks: reply.acks.unwrap_or_default() })
     }
 }
 

@@ -18,7 +18,7 @@ import type { Key } from "./input.js";
 import { parseJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
 import type { QueryOptions, WriteOptions } from "./options.js";
-import type { QueryResult, Written } from "./results.js";
+import type { PartialAnswer, Written } from "./results.js";
 import { causeOf } from "./retry.js";
 
 export type Options = QueryOptions & WriteOptions;
@@ -30,7 +30,7 @@ const PAUSE_MS = 250;
 const EMPTY_DOCUMENT = Buffer.from("856f4a83b81a9544000400000000", "hex");
 
 /** The state of the cluster's copy when a sync begins. */
-export interface Status extends Pick<QueryResult, "context" | "unresolved" | "isPending"> {
+export interface Status extends Pick<PartialAnswer, "context" | "unresolved" | "isPending"> {
   /** Whether the read counted a fallback replica. */
   isSloppy?: boolean | undefined;
   exists: boolean;
@@ -56,7 +56,7 @@ export class AutomergeKey {
   }
 
   async status(options: Options | undefined): Promise<Status> {
-    let reply: QueryResult;
+    let reply: PartialAnswer;
     try {
       reply = await this.#query(this.#isOldModule ? "?heads" : "?status", options);
     } catch (error) {
@@ -116,7 +116,7 @@ export class AutomergeKey {
     // A put may be acknowledged before it is validated or merged, and yet be quarantined.
     const { context } = await this.#put(chunks, remote, options);
     await patiently(slowly(options), async (options) => {
-      const { unresolved, isPending } = await this.#keyspace.query(this.#key, "?heads", {
+      const { unresolved, isPending } = await this.#keyspace.queryPartial(this.#key, "?heads", {
         ...options,
         atLeast: context,
       });
@@ -186,8 +186,8 @@ export class AutomergeKey {
     return this.#keyspace.put(this.#key, chunks, { ...options, context, unlessRemoved: true });
   }
 
-  #query(path: string, options: Options | undefined): Promise<QueryResult> {
-    return patiently(options, (options) => this.#keyspace.query(this.#key, path, options));
+  #query(path: string, options: Options | undefined): Promise<PartialAnswer> {
+    return patiently(options, (options) => this.#keyspace.queryPartial(this.#key, path, options));
   }
 }
 

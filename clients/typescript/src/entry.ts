@@ -1,7 +1,7 @@
 // The result of a read, which writes with the causal context of that read.
 
 import { AbortError, Changed, Closed, InvalidArgument, Unavailable, Uncertain, Unresolved } from "./errors.js";
-import { typed } from "./failures.js";
+import { checkResolved, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, type KeyParts, toKey, toValue } from "./input.js";
 import { decodeText, type Json, parseJson } from "./json.js";
@@ -62,13 +62,13 @@ export class Entry {
     return this.#reply.state === wire.State.STATE_FOUND;
   }
 
-  /** The value, or undefined if the key has none. Throws `Unresolved` if it has siblings; merge `values` then. */
+  /** The value, or undefined if the key has none. Throws `Unresolved` if it has siblings or unmerged operands. */
   get value(): Buffer | undefined {
     if (!this.exists) return undefined;
-    const versions = this.#versions();
-    if (versions.length === 1) return versions[0].value;
-    const why = this.unresolved ?? "the keyspace keeps siblings";
-    throw new Unresolved(`the key has ${this.siblings.length} concurrent versions (${why})`);
+    checkResolved(this.#reply.resolution);
+    const { siblings } = this;
+    if (siblings.length === 1 && siblings[0].apart === "") return siblings[0].value;
+    throw new Unresolved(`the key has ${siblings.length} concurrent versions; merge its \`values\` and put the result`);
   }
 
   /** The values of all siblings, without concurrent deletes. */
@@ -226,7 +226,7 @@ export class Entry {
     return new Entry(store, toKey([fromText(saved.key), fromText(saved.sortKey)]), reply);
   }
 
-  /** Quarantined lattice operands are listed next to the value, but do not conflict with it. */
+  /** Leaves out the lattice operands that are quarantined or not yet validated. */
   #versions(): wire.Sibling[] {
     return this.#reply.siblings.filter(({ apart }) => apart === "");
   }

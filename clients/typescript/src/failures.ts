@@ -3,7 +3,14 @@
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { status, type ServiceError } from "@grpc/grpc-js";
 import * as errors from "./errors.js";
-import { InvalidContext_Reason, Problem, Problem_Effect, Problem_Retry } from "./generated/merganser/v1/kv.js";
+import {
+  InvalidContext_Reason,
+  Problem,
+  Problem_Effect,
+  Problem_Retry,
+  type Resolution,
+  Resolution_Kind,
+} from "./generated/merganser/v1/kv.js";
 
 type ErrorClass = new (message: string, options: { problem?: Problem }) => errors.MerganserError;
 
@@ -130,4 +137,11 @@ export function isReplyTooLarge(error: unknown): boolean {
 export function typed(error: unknown): errors.MerganserError {
   if (error instanceof errors.MerganserError) return error;
   throw error;
+}
+
+/** Throws `Unresolved` if a read has not merged everything that its key holds. */
+export function checkResolved(resolution: Resolution | undefined): void {
+  if (resolution?.kind !== Resolution_Kind.KIND_UNRESOLVED) return;
+  const { reason, cause } = resolution;
+  throw fromProblem(Problem.create({ message: `the key is unresolved: ${reason}`, unresolved: { reason, cause } }));
 }

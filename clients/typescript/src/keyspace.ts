@@ -13,7 +13,7 @@ import type { Json } from "./json.js";
 import { acquire, type Lease } from "./lease.js";
 import type * as option from "./options.js";
 import * as requests from "./requests.js";
-import type { Outcome, QueryResult, Result, Written } from "./results.js";
+import type { Outcome, PartialAnswer, QueryResult, Result, Written } from "./results.js";
 import * as scan from "./scan.js";
 import { Session } from "./session.js";
 import { Store, type WriteId } from "./store.js";
@@ -162,9 +162,17 @@ export class Keyspace {
     return store.write(store.applyRequest(toKey(key), operation, all), all);
   }
 
-  /** Queries a replicated type through its plugin. The empty path selects the whole state. */
+  /**
+   * Queries a replicated type through its plugin. The empty path selects the whole state. Fails with `Unresolved` if
+   * the answer would lack a write that is quarantined or not yet validated.
+   */
   async query(key: Key, path: Bytes = "", options?: option.QueryOptions): Promise<QueryResult> {
     return this.#store.query(toKey(key), path, this.#store.options(options));
+  }
+
+  /** @internal Like `query`, for a caller that syncs what has been merged and reports the rest. */
+  async queryPartial(key: Key, path: Bytes, options?: option.QueryOptions): Promise<PartialAnswer> {
+    return this.#store.queryPartial(toKey(key), path, this.#store.options(options));
   }
 
   /** Looks up a write that was `Uncertain`, from any process. */

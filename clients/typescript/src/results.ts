@@ -27,6 +27,10 @@ export type Outcome = "live" | "replaced" | "unknown";
 export interface QueryResult extends Pick<wire.QueryReply, "context" | "acks"> {
   /** The answer in the plugin's format, or undefined if the key has no value. */
   result: Buffer | undefined;
+}
+
+/** The answer to a query that may leave out operands. */
+export interface PartialAnswer extends QueryResult {
   /** Why some operands of the key are not part of the answer, if any are not. */
   unresolved: string | undefined;
   /** True if some of those operands only wait to be validated, so that a later query may include them. */

@@ -3,7 +3,7 @@
 import type { Cluster, FailedAttempt } from "./cluster.js";
 import { Entry } from "./entry.js";
 import { BaseNeeded, type PendingWrite, ServerError, Uncertain } from "./errors.js";
-import { fromProblem, typed } from "./failures.js";
+import { checkResolved, fromProblem, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
@@ -30,7 +30,7 @@ import {
   withoutBase,
   type Write,
 } from "./requests.js";
-import { type Outcome, type QueryResult, toWritten, type Written } from "./results.js";
+import { type Outcome, type PartialAnswer, type QueryResult, toWritten, type Written } from "./results.js";
 import { causeOf, mayHaveApplied } from "./retry.js";
 import type { Placed } from "./routing.js";
 import { AT_LEAST_MAX, type Session } from "./session.js";
@@ -155,6 +155,20 @@ export class Store {
   }
 
   async query(parts: KeyParts, path: Bytes, options: QueryOptions): Promise<QueryResult> {
+    const reply = await this.#query(parts, path, options);
+    checkResolved(reply.resolution);
+    return toQueryResult(reply);
+  }
+
+  async queryPartial(parts: KeyParts, path: Bytes, options: QueryOptions): Promise<PartialAnswer> {
+    const reply = await this.#query(parts, path, options);
+    const { resolution } = reply;
+    const unresolved = resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;
+    const answer = { ...toQueryResult(reply), unresolved };
+    return causeOf(resolution) === wire.Unresolved_Cause.CAUSE_PENDING ? { ...answer, isPending: true } : answer;
+  }
+
+  async #query(parts: KeyParts, path: Bytes, options: QueryOptions): Promise<wire.QueryReply> {
     const request: wire.QueryRequest = {
       keyspace: this.name,
       ...parts,
@@ -174,10 +188,7 @@ export class Store {
       reply = (await this.cluster.askPrimary(request, limits, send)) ?? reply;
     }
     this.#recordRead(request, reply);
-    const { state, result, context, acks, resolution } = reply;
-    const unresolved = resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;
-    const answer = { result: state === wire.State.STATE_FOUND ? result : undefined, context, acks, unresolved };
-    return causeOf(resolution) === wire.Unresolved_Cause.CAUSE_PENDING ? { ...answer, isPending: true } : answer;
+    return reply;
   }
 
   #atLeast(parts: KeyParts, { atLeast }: QueryOptions): Buffer[] {
@@ -279,4 +290,8 @@ export class Store {
     if (effect === wire.OutcomeReply_Effect.EFFECT_LIVE) return "live";
     return effect === wire.OutcomeReply_Effect.EFFECT_REPLACED ? "replaced" : "unknown";
   }
+}
+
+function toQueryResult({ state, result, context, acks }: wire.QueryReply): QueryResult {
+  return { result: state === wire.State.STATE_FOUND ? result : undefined, context, acks };
 }

@@ -33,6 +33,6 @@ export function anchorUpdate(client: number): Uint8Array {
 }
 
 export async function readClients(keyspace: Keyspace, key: Key, options: QueryOptions): Promise<KeyState> {
-  const { result, context, unresolved, acks } = await keyspace.query(key, "?state-vector", options);
+  const { result, context, unresolved, acks } = await keyspace.queryPartial(key, "?state-vector", options);
   return { ids: result ? clientsOf(result) : [], context, unresolved, isSloppy: acks?.sloppy };
 }

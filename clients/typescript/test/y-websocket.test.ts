@@ -60,7 +60,7 @@ test("a join does not wait for a cluster that is known to be unreachable", async
   node.store(node.state);
   await until(() => node.failedReads > 0);
   // Queries now hang, so a join that waits for one always loses the race.
-  const { mock } = t.mock.method(rooms.documents, "query", () => new Promise(() => {}));
+  const { mock } = t.mock.method(rooms.documents, "queryPartial", () => new Promise(() => {}));
   let isAdmitted = false;
   for (let attempt = 0; attempt < 100 && !isAdmitted; attempt++) {
     isAdmitted = await Promise.race([room.beforeJoin().then(() => true), setTimeout(200, false)]);

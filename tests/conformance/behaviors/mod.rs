@@ -60,6 +60,7 @@ pub(crate) const TABLE: &[Row] = table! {
     replicated_types::answers => &[Lattice],
     replicated_types::read_quorum => &[Lattice],
     replicated_types::bad_query => &[Lattice],
+    replicated_types::quarantined_operand => &[Lattice],
     replicated_types::expiry => &[Lattice],
     replicated_types::extension => &[Lattice],
     replicated_types::expiring_put => &[Lattice],

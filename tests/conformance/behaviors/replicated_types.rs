@@ -2,8 +2,9 @@
 
 use super::Cell;
 use super::ranges::{catch_up, fill};
-use crate::{eventually, rust::text};
+use crate::{driver::Key, eventually, rust::text};
 use anyhow::{Context as _, Result, ensure};
+use merganser_client::{KeyspaceUpdate, proto::KeyspaceSettings};
 use serde_json::{Value, json};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -101,5 +102,31 @@ pub(super) async fn query_without_a_type(cell: &mut Cell<'_>) -> Result<()> {
 pub(super) async fn read_quorum(cell: &mut Cell<'_>) -> Result<()> {
     let key = cell.key.with(json!({"require_read_quorum": true}));
     same!(cell.driver.ok(key.apply("reset")).await?["missed_read_quorum"], false);
+    Ok(())
+}
+
+/// A counter's state is quarantined once it meets a set's. The set alone is not the key's value.
+pub(super) async fn quarantined_operand(cell: &mut Cell<'_>) -> Result<()> {
+    let name = format!("converted-{}", cell.driver.client);
+    let (admin, keys) = (cell.client.admin(), cell.client.keyspace(&name));
+    eventually(async || Ok(admin.ensure_keyspace(&name, cell.policy.settings()).await?)).await?;
+    eventually(async || Ok(keys.apply("ada", "+1").await?)).await?;
+    let settings = KeyspaceSettings { policy: "or-set".into(), ..Default::default() };
+    let update = KeyspaceUpdate { settings, force_lattice_change: true, ..Default::default() };
+    eventually(async || Ok(admin.change_keyspace(&name, update.clone()).await?)).await?;
+    eventually(async || Ok(keys.apply("ben", r#"{"add":"tea"}"#).await?)).await?;
+    let set = keys.get("ben").await?.value()?.context("the set is missing")?.clone();
+    eventually(async || Ok(keys.join("ada", set.clone()).await?)).await?;
+    let key = Key::new(&name, "ada");
+    let query = key.op("query", json!({"path": ""}));
+    eventually(async || {
+        let reply = cell.driver.send(&query).await?;
+        same!(reply["error"], "unresolved");
+        ensure!(text(&reply["message"]).contains("not in the value"), "{reply}");
+        Ok(())
+    })
+    .await?;
+    cell.driver.ok(key.get()).await?;
+    same!(cell.driver.code(key.op("value", json!({}))).await?, "unresolved");
     Ok(())
 }

@@ -31,6 +31,7 @@ const FLAGS: [&str; 10] = [
 
 /// The exit status after a bad argument.
 const USAGE: i32 = 2;
+const UNRESOLVED: i32 = 4;
 
 pub(super) struct Cli {
     pub(super) nodes: String,
@@ -92,6 +93,7 @@ impl Cli {
             "set_change_feed" => return self.set_change_feed(command).await,
             "ensure_keyspace" => return self.ensure_keyspace(command).await,
             "delete" => "del",
+            "value" => "get",
             "merge_patch" => "patch",
             _ => op,
         };
@@ -116,6 +118,9 @@ impl Cli {
         let output = program.output().await?;
         if output.status.code() == Some(USAGE) {
             return Ok(json!({"error": "usage", "message": String::from_utf8_lossy(&output.stderr)}));
+        }
+        if op == "value" && output.status.code() == Some(UNRESOLVED) {
+            return Ok(json!({"error": "unresolved"}));
         }
         let printed: Value = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
         if printed["error"].is_object() {

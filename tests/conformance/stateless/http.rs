@@ -147,6 +147,7 @@ impl Http {
         let key = escaped_key(command);
         let request = match op {
             "get" => self.build(Method::GET, &format!("keys/{key}?json"), command)?,
+            "value" => self.build(Method::GET, &format!("keys/{key}"), command)?,
             "put" | "patch" | "merge_patch" => return self.edit(command.clone()).await,
             "delete" => self.write(Method::DELETE, command)?,
             "apply" => self
@@ -162,6 +163,9 @@ impl Http {
         if op == "get" {
             let context = response.headers().get("Merganser-Context");
             self.context = context.map_or(Ok(""), |context| context.to_str())?.into();
+        }
+        if op == "value" && response.status() == reqwest::StatusCode::MULTIPLE_CHOICES {
+            return Ok(json!({"error": "unresolved"}));
         }
         if op == "query" && response.status().is_success() {
             return Ok(json!({"ok": {"result": encode(&response.bytes().await?)}}));

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from google.rpc import status_pb2
 
 from merganser import errors
-from merganser.v1.kv_pb2 import InvalidContext, Problem, Uncertain
+from merganser.v1.kv_pb2 import InvalidContext, Problem, Resolution, Uncertain
 
 INTERNAL = 13
 
@@ -111,6 +111,13 @@ def from_problem(problem: Problem) -> errors.Error:
     if kind is errors.ContextRequired:
         message += " (write through the entry that `get` returns, use `update`, or pass `context` or `blind`)"
     return kind(message, **{field: getattr(detail, field) for field in inspect.get_annotations(kind)})
+
+
+def check_resolved(resolution: Resolution) -> None:
+    """Raises `Unresolved` if a read has not merged everything that its key holds."""
+    if resolution.kind == Resolution.KIND_UNRESOLVED:
+        reason = resolution.reason
+        raise errors.Unresolved(f"the key is unresolved: {reason}", reason=reason, cause=resolution.cause)
 
 
 def protocol_error(reason: str) -> errors.ServerError:

@@ -7,7 +7,7 @@ from time import monotonic
 
 from merganser import errors
 from merganser._data import Data, KeyParts, value_bytes
-from merganser._decode import protocol_error
+from merganser._decode import check_resolved, protocol_error
 from merganser._limiter import Limiter
 from merganser._modes import Handle, Mode, operation
 from merganser._retry import is_retryable
@@ -50,16 +50,20 @@ class Entry(Handle[Mode]):
 
     @property
     def value(self) -> bytes | None:
-        """The value, or None if there is none. Raises `Unresolved` if the key has siblings; see `values`."""
+        """The value, or None if there is none.
+
+        Raises `Unresolved` if the key has siblings, or operands that are not merged; see `values`.
+        """
         reply = self._reply
         if reply.state != kv.STATE_FOUND:
             return None
-        # Quarantined operands of a lattice are listed next to its value, but do not conflict with it.
-        versions = [sibling for sibling in reply.siblings if not sibling.apart]
-        if len(versions) != 1:
-            why = reply.resolution.reason or "merge its `values` and put the result"
-            raise errors.Unresolved(f"the key has {len(reply.siblings)} concurrent versions: {why}")
-        return versions[0].value if versions[0].HasField("value") else None
+        check_resolved(reply.resolution)
+        if len(reply.siblings) != 1 or reply.siblings[0].apart:
+            count = len(reply.siblings)
+            raise errors.Unresolved(
+                f"the key has {count} concurrent versions: merge its `values` and put the result"
+            )
+        return reply.siblings[0].value if reply.siblings[0].HasField("value") else None
 
     @property
     def values(self) -> list[bytes]:

@@ -266,7 +266,10 @@ class Keyspace(Handle[Mode]):
 
     @operation
     async def query(self, key: Key, path: Data = b"", *, after: bytes = b"") -> bytes | None:
-        """Queries the keyspace's replicated type. Returns None for a missing key. See `get` for `after`."""
+        """Queries the keyspace's replicated type. Returns None for a missing key. See `get` for `after`.
+
+        Raises `Unresolved` if the answer would lack a write that is quarantined or not yet validated.
+        """
         return await self._scope.query(key_parts(key), path, after=after)
 
     @operation

@@ -10,7 +10,7 @@ from typing import Literal, TypeAlias, TypedDict
 from merganser import errors
 from merganser._cluster import Cluster
 from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
-from merganser._decode import invalid, protocol_error
+from merganser._decode import check_resolved, invalid, protocol_error
 from merganser._missing import check_missing
 from merganser._node import Node, ReadRequest, WriteRequest
 from merganser._observed import latest
@@ -312,6 +312,7 @@ class Scope:
             self.cluster, request, reply, lambda node, query, limit: node.read(_QUERY, query, limit), deadline
         )
         self.record_read(key, at_least, reply)
+        check_resolved(reply.resolution)
         return reply.result if reply.state == kv.STATE_FOUND else None
 
     async def outcome(self, key: KeyParts, write: bytes | kv.Dot) -> Outcome:

@@ -84,7 +84,7 @@ class Changed(Error):
 
 
 class Unresolved(Error):
-    """A single value was required, but the key has siblings or its plugin failed."""
+    """A single value was required, but the key has siblings or unmerged operands, or its plugin failed."""
 
     code = "unresolved"
     reason: str = ""

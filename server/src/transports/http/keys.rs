@@ -6,7 +6,7 @@ use super::ids::{self, Ids};
 use super::params::{Args, Kind, Param, Place, header, query, unquoted};
 use super::{Call, browser, failure, json, response, service_request};
 use crate::services::kv::KvService;
-use crate::services::messages::problem::invalid;
+use crate::services::messages::problem::{self, invalid};
 use bytes::Bytes;
 use hyper::header::{ETAG, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
@@ -14,10 +14,11 @@ use hyper::{HeaderMap, Response, StatusCode};
 use merganser_core::model::version::Context;
 use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv as _;
+use merganser_proto::v1::problem::Detail;
 use merganser_proto::v1::quorum::{self, Level, Strictness};
 use merganser_proto::v1::{self, State, Want, resolution, sibling};
 use std::hash::Hash;
-use tonic::Status;
+use tonic::{Code, Status};
 
 const PARTIAL_DELETE: &str = "the context did not cover every version, so the key may still have a value";
 
@@ -266,10 +267,10 @@ async fn get(kv: &KvService, Call { head, args, .. }: Call) -> Result<Response<B
     };
     let reply = kv.get_whole(service_request(head, request)).await?;
     require_found(reply.state(), &reply.context, reply.acks.as_ref())?;
-    // An operand that a lattice has set apart does not conflict with its value.
-    let mut versions =
-        reply.siblings.iter().filter(|sibling| sibling.apart.is_empty() || want == Want::Siblings);
-    let only = versions.next().filter(|_| versions.next().is_none());
+    let only = match &reply.siblings[..] {
+        [only] if only.apart.is_empty() || want == Want::Siblings => Some(only),
+        _ => None,
+    };
     let mut response = match only.map(|only| (only, &only.content)) {
         Some((only, Some(sibling::Content::Value(value)))) if !args.flag(JSON) => {
             let mut response = response(browser::BINARY, value.clone());
@@ -302,6 +303,12 @@ async fn query_state(kv: &KvService, Call { head, args, body }: Call) -> Result<
     };
     let reply = kv.query(service_request(head, request)).await?.into_inner();
     require_found(reply.state(), &reply.context, reply.acks.as_ref())?;
+    if let Some(partial) = reply.resolution.as_ref().filter(|it| it.kind() == resolution::Kind::Unresolved) {
+        let message = format!("the key is unresolved: {}", partial.reason);
+        let detail =
+            Detail::Unresolved(v1::Unresolved { reason: partial.reason.clone(), cause: partial.cause });
+        return Err(problem::status(problem::new(Code::FailedPrecondition, message, Some(detail))));
+    }
     let is_text = json::as_text(&reply.result).is_some();
     let mut response =
         response(if is_text { "text/plain; charset=utf-8" } else { browser::BINARY }, reply.result);

@@ -139,7 +139,6 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
     });
     let mut read = context.clone();
     read["Merganser-Sloppy"] = header("`true` if a fallback replica counted toward the quorum.");
-    read["Merganser-Unresolved"] = header("`true` if the plugin failed, or the result lacks some operands.");
     let mut content = |name| json!({ json::CONTENT_TYPE: { "schema": schemas.reference(name) } });
     let error = |about: &str| {
         let schema = json!({ "schema": { "$ref": "#/components/schemas/Error" } });
@@ -149,6 +148,8 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
     let mut responses = match route.reply {
         Reply::Value => {
             let mut value = read.clone();
+            read["Merganser-Unresolved"] =
+                header("`true` if the plugin failed, or some operands are not merged.");
             value["Merganser-Discarded"] =
                 header("What the merge for this read discarded: a JSON array of paths, or `unknown`.");
             value["Merganser-Accepts-Base"] = header("`true` if a write may send this value as its base.");
@@ -162,7 +163,7 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
                     "content": { "*/*": {} },
                 },
                 "300": {
-                    "description": "The key has siblings. Merge them, and put the result with this context.",
+                    "description": "The key has siblings or unmerged operands. Merge siblings, and put the result with this context.",
                     "headers": read,
                     "content": content("GetReply"),
                 },
@@ -176,6 +177,7 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
                 "content": { "text/plain": { "schema": { "type": "string" } }, browser::BINARY: binary() },
             },
             "404": missing,
+            "409": error("The key is unresolved, so the result would lack some writes."),
         }),
         Reply::Written => {
             let mut written = context;
