@@ -56,7 +56,8 @@ func (d Document[T]) Get(ctx context.Context) (document T, err error) {
 // [Keyspace.Update] for when edit runs again, for its errors, and for the expiry and the content type.
 //
 // Untouched numbers keep all their digits, and fields that T lacks stay. For that, an edited element of an array is
-// recognized by its field "id", "key" or "name", or else by its position.
+// recognized by its field "id", "key" or "name", or else by its position. Moving an object that has such fields to
+// another field or array fails with [ErrInvalidValue], because they would be lost.
 func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
 	written, err := d.keyspace.update(ctx, d.key, "application/json", func(entry *Entry) (updateRound, error) {
 		if _, err := entry.Value(); errors.Is(err, ErrUnresolved) {
@@ -99,8 +100,12 @@ func rewrite[T any](stored [][]byte, change func([]T) (T, error)) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
+	restored := edited
 	for _, source := range sources {
-		edited = source.restore(edited)
+		restored = source.restore(restored)
 	}
-	return numbers.restore(edited), nil
+	if err := checkMoves(sources, source{stored: restored, known: edited}); err != nil {
+		return nil, err
+	}
+	return numbers.restore(restored), nil
 }

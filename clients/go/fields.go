@@ -58,15 +58,7 @@ func (s source) restoreObject(edited jsonObject) []byte {
 		members = append(members, slices.Concat(quoted, []byte(":"), value))
 	}
 	for _, name := range stored.names {
-		field := name
-		if known.values[name] == nil {
-			// Decoding ignores the case of a struct's fields.
-			for _, other := range known.names {
-				if stored.values[other] == nil && strings.EqualFold(name, other) {
-					field = other
-				}
-			}
-		}
+		field := fieldOf(name, stored, known)
 		if value := edited.values[field]; value != nil {
 			add(name, source{stored.values[name], known.values[field], s.inArray}.restore(value))
 			delete(edited.values, field)
@@ -81,6 +73,19 @@ func (s source) restoreObject(edited jsonObject) []byte {
 		}
 	}
 	return slices.Concat([]byte("{"), bytes.Join(members, []byte(",")), []byte("}"))
+}
+
+// fieldOf returns the name under which the caller's type encodes a stored member.
+func fieldOf(name string, stored, known jsonObject) string {
+	if known.values[name] == nil {
+		// Decoding ignores the case of a struct's fields.
+		for _, other := range known.names {
+			if stored.values[other] == nil && strings.EqualFold(name, other) {
+				return other
+			}
+		}
+	}
+	return name
 }
 
 func (s source) restoreArray(text []byte) []byte {

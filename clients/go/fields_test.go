@@ -1,6 +1,7 @@
 package merganser
 
 import (
+	"errors"
 	"slices"
 	"testing"
 )
@@ -42,5 +43,46 @@ func TestUnknownFieldsStay(t *testing.T) {
 	got, err := rewrite(siblings, func(lists []list) (list, error) { return lists[1], nil })
 	if string(got) != `{"done":true,"y":2,"x":1}` {
 		t.Errorf("the resolution is %s (%v)", got, err)
+	}
+}
+
+func TestAMoveLosesNoUnknownField(t *testing.T) {
+	type card struct {
+		ID   int  `json:"id,omitempty"`
+		N    int  `json:"n"`
+		Done bool `json:"done,omitempty"`
+	}
+	type board struct {
+		Todo, Done []card
+		Columns    [][]card
+		A, B       *card
+	}
+	move := func(b *board) { b.Todo, b.Done = nil, b.Todo }
+	moveAndEdit := func(b *board) { b.Todo[0].N++; move(b) }
+	rows := []struct {
+		stored string
+		edit   func(*board)
+		want   string // empty if the edit is refused
+	}{
+		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, move, ""},
+		{`{"Todo":[{"n":1,"x":"a"}]}`, move, ""},
+		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, moveAndEdit, ""},
+		{`{"Todo":[{"n":1,"x":"a"}]}`, moveAndEdit, ""},
+		{`{"Columns":[[{"id":1,"n":1,"x":"a"}],[]]}`, func(b *board) { b.Columns[0], b.Columns[1] = nil, append(b.Columns[0], card{ID: 2}) }, ""},
+		{`{"A":{"id":1,"x":"a"},"B":{"id":2,"x":"b"}}`, func(b *board) { b.A, b.B = b.B, b.A }, ""},
+		{`{"Todo":[{"id":1,"n":1}],"x":1}`, move, `{"Todo":null,"x":1,"Done":[{"id":1,"n":1}]}`},
+		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, func(b *board) { b.Todo, b.Done = nil, []card{{ID: 2}} }, `{"Todo":null,"Done":[{"id":2,"n":0}]}`},
+		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, func(b *board) { b.Done = b.Todo }, `{"Todo":[{"id":1,"n":1,"x":"a"}],"Done":[{"id":1,"n":1}]}`},
+		{`{"Todo":[{"n":1,"x":"a"},{"n":2}]}`, func(b *board) { b.Todo = append(b.Todo[1:], card{N: 3}) }, `{"Todo":[{"n":2},{"n":3}]}`},
+		{`{"A":{"id":1,"done":false,"x":"a"}}`, func(b *board) { b.A.Done = true }, `{"A":{"id":1,"done":true,"x":"a"}}`},
+	}
+	for _, row := range rows {
+		got, err := rewrite([][]byte{[]byte(row.stored)}, func(boards []board) (board, error) {
+			row.edit(&boards[0])
+			return boards[0], nil
+		})
+		if string(got) != row.want || errors.Is(err, ErrInvalidValue) != (row.want == "") {
+			t.Errorf("%s became %s (%v), want %s", row.stored, got, err, row.want)
+		}
 	}
 }
