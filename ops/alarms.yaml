@@ -199,12 +199,12 @@ groups:
           summary: "A resolver does not converge. The log of {{ $labels.node }} names the keys whose write-back was stopped."
           advice: "notices_breaker: A resolver does not converge. Its automatic write-back was stopped for the keys that the log names."
       - alert: MerganserBackupTooOld
-        expr: "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600 and count by (cluster) (count_over_time(merganser_last_backup_timestamp_seconds[26h] offset 26h))"
+        expr: "time() - max by (cluster, keyspace) (max_over_time(merganser_keyspace_last_backup_timestamp_seconds[26h])) > 26 * 3600 and count by (cluster, keyspace) (count_over_time(merganser_keyspace_last_backup_timestamp_seconds[26h] offset 26h)) and count by (cluster, keyspace) (count_over_time(merganser_keyspace_last_backup_timestamp_seconds[1h]))"
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "No backup of {{ $labels.cluster }} has finished for more than a day. Check its timer or CronJob."
-          advice: "last_backup_timestamp_ms: Backups fail or are not scheduled. See the log of merganser backup create."
+          summary: "The keyspace {{ $labels.keyspace }} of {{ $labels.cluster }} has had no backup for more than a day."
+          advice: "keyspace_last_backup_timestamp_seconds: Backups fail, are not scheduled, or leave the keyspace out. See the log of merganser backup create."
       - alert: MerganserCollectionBehind
         expr: "merganser_tombstone_age_seconds > 600 unless merganser_collection_disabled == 1"
         for: 15m

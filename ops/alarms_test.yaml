@@ -562,20 +562,23 @@ tests:
       - {series: 'merganser_move_phase{cluster="shop",node="eu1"}', values: '1x30'}
     promql_expr_test:
       - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="MerganserNodeDown",member="us1"}', value: 1}]}
-  # The last backup of shop finishes after 10 hours, and the node that heard of it restarts. mall never has one.
+  # The last backup of carts finishes after 10 hours, and the node that heard of it restarts. No backup has the other
+  # keyspaces, of which one is dropped and one is new.
   - name: backups_stop
     interval: 1h
     input_series:
-      - {series: 'merganser_last_backup_timestamp_seconds{cluster="shop",node="a"}', values: '0x9 36000 36000 0x30'}
-      - {series: 'merganser_last_backup_timestamp_seconds{cluster="shop",node="b"}', values: '0x42'}
-      - {series: 'merganser_last_backup_timestamp_seconds{cluster="mall",node="a"}', values: '0x42'}
+      - {series: 'merganser_keyspace_last_backup_timestamp_seconds{cluster="shop",node="a",keyspace="carts"}', values: '0x9 36000 36000 0x30'}
+      - {series: 'merganser_keyspace_last_backup_timestamp_seconds{cluster="shop",node="b",keyspace="carts"}', values: '0x42'}
+      - {series: 'merganser_keyspace_last_backup_timestamp_seconds{cluster="shop",node="a",keyspace="orders"}', values: '0x42'}
+      - {series: 'merganser_keyspace_last_backup_timestamp_seconds{cluster="shop",node="a",keyspace="dropped"}', values: '0x30'}
+      - {series: 'merganser_keyspace_last_backup_timestamp_seconds{cluster="shop",node="a",keyspace="new"}', values: '_x20 0x22'}
     promql_expr_test:
-      - expr: &too_old 'count by (cluster) (ALERTS{alertname="MerganserBackupTooOld",alertstate="firing"})'
+      - expr: &too_old 'count by (keyspace) (ALERTS{alertname="MerganserBackupTooOld",alertstate="firing"})'
         eval_time: 36h
-        exp_samples: [{labels: '{cluster="mall"}', value: 1}]
+        exp_samples: [{labels: '{keyspace="orders"}', value: 1}]
       - expr: *too_old
         eval_time: 38h
-        exp_samples: [{labels: '{cluster="mall"}', value: 1}, {labels: '{cluster="shop"}', value: 1}]
+        exp_samples: [{labels: '{keyspace="carts"}', value: 1}, {labels: '{keyspace="orders"}', value: 1}]
   # Node a fails to log one merge, and to merge one put. Node b fails to merge puts all the time.
   - name: merges_fail
     interval: 1m

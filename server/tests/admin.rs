@@ -1,7 +1,9 @@
 //! Tests of the admin HTTP port: readiness, and Prometheus metrics.
 
 use crate::cluster::{Cluster, problem, put, single};
-use merganser_proto::v1::GetRequest;
+use merganser_proto::v1::backups_client::BackupsClient;
+use merganser_proto::v1::keyspaces_client::KeyspacesClient;
+use merganser_proto::v1::{CreateKeyspaceRequest, GetRequest, RecordBackupRequest};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -85,6 +87,23 @@ async fn requests_are_counted_by_keyspace_kind_and_outcome() {
         assert!(text.lines().any(|found| found == line), "no {line} in {text}");
     }
     assert!(text.ends_with("# EOF\n"));
+}
+
+#[tokio::test]
+async fn a_backup_counts_only_for_its_keyspaces() {
+    let cluster = single("siblings").await;
+    let create = CreateKeyspaceRequest { name: "other".into(), ..Default::default() };
+    KeyspacesClient::new(cluster.channel(0).await).create(create).await.unwrap();
+    let record = RecordBackupRequest { id: 1, keyspaces: vec!["k".into()], partial: false };
+    BackupsClient::new(cluster.channel(0).await).record(record).await.unwrap();
+    let text = metrics(&cluster, 0).await;
+    let seconds = |keyspace: &str| -> f64 {
+        let series = format!(
+            r#"merganser_keyspace_last_backup_timestamp_seconds{{cluster="test",node="node-0",keyspace="{keyspace}"}} "#
+        );
+        text.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse().unwrap()
+    };
+    assert!(seconds("k") > 0.0 && seconds("other") == 0.0, "{text}");
 }
 
 /// Set `MERGANSER_BLESS=1` to regenerate the page.

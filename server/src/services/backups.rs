@@ -23,6 +23,7 @@ use merganser_core::protocol::admin::{AdminRequest, KeyspaceView};
 use merganser_proto::v1::{self, backups_server::Backups};
 use parking_lot::Mutex;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status};
@@ -135,6 +136,19 @@ impl BackupsService {
             window = (bytes_max.saturating_sub(bytes) / largest).min(4 * window).min(GETS_MAX);
         }
         Ok(states)
+    }
+
+    /// Sets the time of the last backup of the `saved` keyspaces, and of the cluster if they are `all` that it has.
+    fn note_backup(&self, all: &[KeyspaceView], saved: &[String]) {
+        let (metrics, now_ms) = (&self.shared.metrics, self.shared.access.now_ms());
+        let open = all.iter().map(|view| &view.entry).filter(|entry| !entry.settings.is_restoring());
+        let open = BTreeSet::from_iter(open.map(|entry| &entry.name));
+        let mut times = metrics.last_backup_ms_by_keyspace.lock();
+        times.extend(saved.iter().map(|name| (name.clone(), now_ms)));
+        times.retain(|name, _| open.contains(name));
+        if open.is_subset(&saved.iter().collect()) {
+            metrics.last_backup_timestamp_ms.raise_to(now_ms);
+        }
     }
 
     /// Returns a keyspace, even if it is being restored.
@@ -355,8 +369,8 @@ impl Backups for BackupsService {
         keyspaces.iter().try_for_each(|keyspace| requester.must(Right::Read, keyspace))?;
         let record = async {
             let all = self.keyspaces.views(&requester, AdminRequest::ListKeyspaces).await?;
-            if !partial && all.iter().all(|view| requester.has(Right::Read, &view.entry.name)) {
-                self.shared.metrics.last_backup_timestamp_ms.raise_to(self.shared.access.now_ms());
+            if !partial {
+                self.note_backup(&all, &keyspaces);
             }
             Ok(Response::new(v1::RecordBackupReply {}))
         };

@@ -578,18 +578,19 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         )),
     ),
     guide(
-        "`last_backup_timestamp_ms`",
+        "`keyspace_last_backup_timestamp_seconds`",
         "less than a day ago, on one node",
-        "Backups fail or are not scheduled. See the log of `merganser backup create`.",
+        "Backups fail, are not scheduled, or leave the keyspace out. See the log of `merganser backup create`.",
         // The range bridges restarts of the one node that each backup reports to. The offset gives a new
-        // cluster time for its first backup.
+        // keyspace time for its first backup. The last condition ends the alert when it is dropped.
         Some(alert(
             "BackupTooOld",
-            "time() - max by (cluster) (max_over_time(merganser_last_backup_timestamp_seconds[26h])) > 26 * 3600 \
-             and count by (cluster) (count_over_time(merganser_last_backup_timestamp_seconds[26h] offset 26h))",
+            "time() - max by (cluster, keyspace) (max_over_time(merganser_keyspace_last_backup_timestamp_seconds[26h])) > 26 * 3600 \
+             and count by (cluster, keyspace) (count_over_time(merganser_keyspace_last_backup_timestamp_seconds[26h] offset 26h)) \
+             and count by (cluster, keyspace) (count_over_time(merganser_keyspace_last_backup_timestamp_seconds[1h]))",
             "1h",
             "warning",
-            "No backup of {{ $labels.cluster }} has finished for more than a day. Check its timer or CronJob.",
+            "The keyspace {{ $labels.keyspace }} of {{ $labels.cluster }} has had no backup for more than a day.",
         )),
     ),
     guide(

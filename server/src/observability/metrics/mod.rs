@@ -12,8 +12,10 @@ pub(crate) mod requests;
 
 use histogram::{Histogram, MICROS};
 use merganser_proto::v1::Metric;
+use parking_lot::Mutex;
 use plugins::PluginCalls;
 use requests::ByKeyspace;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 macro_rules! counters {
@@ -24,6 +26,8 @@ macro_rules! counters {
             $(pub(crate) $name: Counter,)*
             pub(crate) requests_by_keyspace: ByKeyspace,
             pub(crate) plugin_calls_by_module: PluginCalls,
+            /// The Unix time at which a backup of each keyspace was last reported to this node.
+            pub(crate) last_backup_ms_by_keyspace: Mutex<BTreeMap<String, u64>>,
             /// Latency of reading one page of a range.
             pub(crate) scans: Histogram,
         }
@@ -34,6 +38,7 @@ macro_rules! counters {
                     $($name: Counter::default(),)*
                     requests_by_keyspace: ByKeyspace::default(),
                     plugin_calls_by_module: PluginCalls::default(),
+                    last_backup_ms_by_keyspace: Mutex::default(),
                     scans: Histogram::new(MICROS),
                 }
             }
@@ -90,8 +95,8 @@ counters! {
     peer_messages_dropped: "Messages to peers dropped because the connection was down or its queue was full. The data is \
         repaired later.",
     peer_messages_malformed: "Messages from peers that could not be decoded.",
-    last_backup_timestamp_ms: "Unix time at which a finished backup was last reported to this node, or 0 if none was since it \
-        started.",
+    last_backup_timestamp_ms: "Unix time at which a backup of all keyspaces was last reported to this node, or 0 if none was \
+        since it started.",
     plugin_calls: "Plugin calls made.",
     plugin_calls_failed: "Plugin calls that failed without a result.",
     plugin_calls_refused: "Plugin calls refused because the queue was full, the circuit breaker was open, or the key had \

@@ -15,6 +15,7 @@ use crate::observability::metrics::requests::{KINDS, OUTCOMES};
 use crate::observability::metrics::{GAUGES, Metrics, plugins};
 use merganser_core::DatacenterView;
 use merganser_core::cluster::membership::{MemberState, MemberView};
+use merganser_core::protocol::admin::KeyspaceView;
 use merganser_core::services::anti_entropy::RepairView;
 use merganser_core::services::handoff::HintView;
 use merganser_storage::SYNC_BOUNDS_MICROS;
@@ -54,6 +55,7 @@ enum Value {
 /// Renders all of the node's metrics.
 pub(crate) fn render(
     snapshot: &Snapshot,
+    keyspaces: &[KeyspaceView],
     metrics: &Metrics,
     directory: &Directory,
     machine: &Machine,
@@ -83,6 +85,7 @@ pub(crate) fn render(
     );
     families.metrics(snapshot);
     families.requests(metrics);
+    families.backups(metrics, keyspaces);
     families.plugins(metrics, snapshot);
     families.storage(metrics, snapshot);
     families.members(snapshot, directory);
@@ -143,6 +146,17 @@ impl Families {
             "siblings",
             "Number of siblings of a key after a write, by keyspace.",
             siblings.filter(|(_, ranges)| ranges.count() > 0),
+        );
+    }
+
+    fn backups(&mut self, metrics: &Metrics, keyspaces: &[KeyspaceView]) {
+        let times = metrics.last_backup_ms_by_keyspace.lock();
+        let seconds = |name: &String| times.get(name).map_or(0.0, |ms| *ms as f64 / 1e3);
+        self.gauge(
+            "keyspace_last_backup_timestamp_seconds",
+            "Unix time at which a backup of a keyspace was last reported to this node, or 0 if none was since it \
+             started, by keyspace.",
+            keyspaces.iter().map(|view| (of("keyspace", &view.entry.name), seconds(&view.entry.name))),
         );
     }
 

@@ -8,8 +8,10 @@ use crate::cluster::readiness::Readiness;
 use crate::node::inbox::DriverHandle;
 use crate::observability::metrics::Metrics;
 use crate::observability::metrics::machine::Machine;
+use merganser_core::protocol::admin::{AdminReply, AdminRequest};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -47,11 +49,16 @@ impl Monitoring {
     pub(crate) async fn render_metrics(&self) -> Result<String, Status> {
         let snapshot =
             self.driver.snapshot().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
+        let keyspaces = match self.driver.admin_request(AdminRequest::ListKeyspaces, Instant::now()).await {
+            Some(AdminReply::Keyspaces(views)) => views,
+            // A node that cannot list them yet still has other metrics.
+            _ => Vec::new(),
+        };
         let (directory, metrics) = (Arc::clone(&self.directory), Arc::clone(&self.metrics));
         let (storage, ready) = (self.storage.clone(), self.unready().is_none());
         // Render off the event loop's thread, so that requests are not delayed.
         let rendered = tokio::task::spawn_blocking(move || {
-            exposition::render(&snapshot, &metrics, &directory, &Machine::sample(&storage), ready)
+            exposition::render(&snapshot, &keyspaces, &metrics, &directory, &Machine::sample(&storage), ready)
         });
         rendered.await.ok().and_then(Result::ok).ok_or_else(|| Status::internal("cannot render the metrics"))
     }
