@@ -9,7 +9,7 @@ use crate::error::{Error, failed, unreadable};
 use crate::increment::{Increment, reusable};
 use crate::index::{FORMAT_1_BLOCKS_MAX, Layout, segments_for};
 use crate::interfaces::{Cluster, Store};
-use crate::manifest::{Keyspace, Manifest, Object, Origin, SavedKeyspace, Segment, Users};
+use crate::manifest::{Keyspace, Manifest, Object, Origin, SavedKeyspace, Segment, Users, is_same_cluster};
 use crate::parts::{LAYOUTS, Part};
 use crate::repository::{CONCURRENCY, Inventory, Repository, numbered};
 use bytes::Bytes;
@@ -34,6 +34,12 @@ pub struct CreateOptions {
     pub rereads_none: bool,
     /// The keyspaces whose restore has not finished. The cluster does not describe them.
     pub restoring: Vec<String>,
+    /// The keyspaces that have no copies in `datacenter`. The cluster does not describe them either.
+    pub elsewhere: Vec<String>,
+    /// See [`Manifest::disks`].
+    pub disks: Vec<u64>,
+    /// Whether the previous backup may be of another cluster, or have live keyspaces that are not selected.
+    pub takes_over: bool,
     /// Whether the operator guarantees that no other backup runs, so that no conditional write is needed.
     pub is_single_writer: bool,
     /// Whether the cluster may go back to a release that reads only format 1.
@@ -62,13 +68,18 @@ pub struct Created {
 }
 
 /// What is settled before a backup reads its first key.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) id: u64,
-    began_ms: u64,
+    pub(crate) began_ms: u64,
     pending_hints: Option<u64>,
     restoring: Vec<String>,
     pub(crate) keyspaces: Vec<Keyspace>,
+    /// The cluster's other keyspaces.
+    #[serde(default)]
+    unselected: Vec<String>,
+    #[serde(default)]
+    pub(crate) disks: Vec<u64>,
 }
 
 /// What became of one keyspace of a plan. `None` means that it was dropped.
@@ -93,7 +104,7 @@ impl<S: Store> Repository<S> {
     /// stop the others; see [`Created::failures`].
     pub async fn create(&self, cluster: &impl Cluster, options: &CreateOptions) -> Result<Created, Error> {
         let plan = self.plan(cluster, options).await?;
-        let backup = self.begin(cluster, options, plan.id, None).await?;
+        let backup = self.begin(cluster, options, &plan, None).await?;
         if !options.is_single_writer {
             self.check_conditional_writes().await?;
         }
@@ -104,29 +115,39 @@ impl<S: Store> Repository<S> {
                 read => reads.push(read),
             }
         }
-        backup.commit(&plan, reads, None).await
+        backup.commit(&plan, reads, cluster.now_ms(), None).await
     }
 
     pub(crate) async fn plan(&self, cluster: &impl Cluster, options: &CreateOptions) -> Result<Plan, Error> {
         // The time is taken after the number, so that a later backup never holds earlier data.
         let last = self.last_id().await?;
         let began_ms = cluster.now_ms();
-        let mut wanted = cluster.describe(None).await.map_err(failed("list", "the keyspaces"))?;
-        if let Some(name) = options.keyspaces.iter().find(|name| wanted.iter().all(|it| it.name != **name)) {
+        let all = cluster.describe(None).await.map_err(failed("list", "the keyspaces"))?;
+        if let Some(name) = options.keyspaces.iter().find(|name| all.iter().all(|it| it.name != **name)) {
             return Err(Error::NoSuchKeyspace(name.clone()));
         }
-        wanted.retain(|keyspace| options.keyspaces.is_empty() || options.keyspaces.contains(&keyspace.name));
-        let (pending_hints, restoring) = (options.pending_hints, options.restoring.clone());
-        Ok(Plan { id: last + 1, began_ms, pending_hints, restoring, keyspaces: wanted })
+        let is_selected =
+            |it: &Keyspace| options.keyspaces.is_empty() || options.keyspaces.contains(&it.name);
+        let (keyspaces, unselected): (Vec<_>, Vec<_>) = all.into_iter().partition(is_selected);
+        Ok(Plan {
+            id: last + 1,
+            began_ms,
+            pending_hints: options.pending_hints,
+            restoring: options.restoring.clone(),
+            keyspaces,
+            unselected: unselected.into_iter().map(|it| it.name).collect(),
+            disks: options.disks.clone(),
+        })
     }
 
     pub(crate) async fn begin<'a, C: Cluster>(
         &'a self,
         cluster: &'a C,
         options: &'a CreateOptions,
-        id: u64,
+        plan: &Plan,
         part: Option<Part>,
     ) -> Result<Backup<'a, S, C>, Error> {
+        let id = plan.id;
         let mut backup = Backup {
             repository: self,
             cluster,
@@ -142,6 +163,15 @@ impl<S: Store> Repository<S> {
         if id > 1 {
             backup.previous = backup.unless_damaged(self.manifest(id - 1).await)?;
         }
+        // The new backup would displace those that it does not replace, in a prune and as the one to restore.
+        if let Some(previous) = backup.previous.as_ref().filter(|_| !options.takes_over) {
+            if is_same_cluster(&previous.disks, &plan.disks) == Some(false) {
+                return Err(Error::OtherCluster(previous.id));
+            }
+            if let Some(name) = plan.unselected.iter().find(|name| previous.keyspace(name).is_some()) {
+                return Err(Error::OtherSelection(name.clone()));
+            }
+        }
         Ok(backup)
     }
 }
@@ -152,12 +182,13 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         &self,
         plan: &Plan,
         reads: Vec<Read>,
+        ended_ms: u64,
         job: Option<&str>,
     ) -> Result<Created, Error> {
-        let Backup { repository, cluster, options, .. } = *self;
+        let Backup { repository, options, .. } = *self;
         let (mut keyspaces, mut dropped) = (Vec::new(), Vec::new());
         let (mut unreadable, mut failures) = (Vec::new(), Vec::new());
-        let mut gone = self.absent_from(&plan.keyspaces);
+        let mut gone = self.absent_from(plan);
         for (keyspace, read) in plan.keyspaces.iter().zip(reads) {
             let name = keyspace.name.clone();
             match read {
@@ -173,8 +204,10 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         if keyspaces.is_empty() {
             return Err(failures.into_iter().next().unwrap_or(Error::NoKeyspaces));
         }
-        // Without their earlier copies, pruning would remove the last backups that have these keyspaces.
+        // With their earlier copies, the newest backup is enough to restore the cluster.
         let mut unread = unreadable.clone();
+        let is_planned = |name: &String| plan.keyspaces.iter().any(|it| it.name == *name);
+        unread.extend(options.elsewhere.iter().filter(|name| !is_planned(name)).cloned());
         if gone.iter().any(|name| plan.restoring.contains(name)) {
             // The cluster is being restored, and the restore may not have reached the others yet.
             unread.append(&mut gone);
@@ -182,14 +215,19 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
         for name in &unread {
             keyspaces.extend(self.earlier_copy(name).await?);
         }
+        let is_successor =
+            self.previous.as_ref().and_then(|previous| is_same_cluster(&previous.disks, &plan.disks))
+                == Some(true);
         let manifest = Manifest {
             id: self.id,
             began_ms: plan.began_ms,
-            ended_ms: cluster.now_ms(),
+            ended_ms,
             pending_hints: plan.pending_hints,
+            disks: plan.disks.clone(),
             datacenter: options.datacenter.clone(),
             keyspaces,
             failed: unreadable,
+            dropped: if is_successor { [&gone[..], &dropped].concat() } else { Vec::new() },
             users: options.users.clone(),
             job: job.map(str::to_owned),
         };
@@ -209,14 +247,16 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
     }
 
     /// Returns the keyspaces of the previous backup that this one should have found in the cluster, but did not.
-    fn absent_from(&self, found: &[Keyspace]) -> Vec<String> {
+    fn absent_from(&self, plan: &Plan) -> Vec<String> {
         let Some(previous) = &self.previous else { return Vec::new() };
-        let CreateOptions { keyspaces, datacenter, .. } = self.options;
-        if !keyspaces.is_empty() || (datacenter.is_some() && *datacenter != previous.datacenter) {
+        let CreateOptions { elsewhere, datacenter, .. } = self.options;
+        // A datacenter that is cut off may not know a keyspace yet.
+        if datacenter.is_some() && *datacenter != previous.datacenter {
             return Vec::new();
         }
         let names = previous.keyspaces.iter().map(|saved| saved.keyspace.name.clone());
-        names.filter(|name| found.iter().all(|it| it.name != *name)).collect()
+        let live = || plan.keyspaces.iter().map(|it| &it.name).chain(&plan.unselected).chain(elsewhere);
+        names.filter(|name| live().all(|it| it != name)).collect()
     }
 
     /// Returns the previous backup's copy of a keyspace, unless it has none or objects of it are missing.

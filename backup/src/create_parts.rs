@@ -1,24 +1,44 @@
 //! Creates a backup in parts. Each saves its segments of every keyspace, and the last one commits.
 //!
 //! The plan fixes the backup's number, so pruning treats the parts as it treats any running backup.
+//!
+//! Some stores let several simultaneous conditional writes succeed, so each part may follow a plan of its own. A
+//! report therefore has a name that does not depend on the plan, and holds the plan. Parts that commit at once
+//! derive the same manifest from the reports.
 
 use crate::create::{CreateOptions, Created, Plan, Read};
 use crate::error::{Error, failed};
 use crate::interfaces::{Cluster, Store};
-use crate::manifest::SavedKeyspace;
+use crate::manifest::{SavedKeyspace, is_same_cluster};
 use crate::parts::{JOBS, Job, Outcome, PARTS, Reports, encode, fingerprint};
 use crate::repository::{Repository, numbered};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The plan that the first part of a job has stored.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct JobPlan {
     pub(crate) plan: Plan,
     /// The fingerprint of the options in which the parts must agree.
     options: String,
 }
 
-/// What one part saved of one keyspace. A report has one for each keyspace of the plan, or `None` if it was dropped.
+impl JobPlan {
+    fn agrees_with(&self, other: &JobPlan) -> bool {
+        self.options == other.options && is_same_cluster(&self.plan.disks, &other.plan.disks) != Some(false)
+    }
+}
+
+/// What one part did.
+#[derive(Serialize, Deserialize)]
+struct Report {
+    followed: JobPlan,
+    ended_ms: u64,
+    /// By name. A keyspace of the plan is absent if it was dropped.
+    shares: BTreeMap<String, Share>,
+}
+
+/// What one part saved of one keyspace.
 #[derive(Serialize, Deserialize)]
 struct Share {
     /// The number of segments in all parts together.
@@ -51,6 +71,7 @@ fn join(shares: Vec<Option<Share>>) -> Read {
 impl<S: Store> Repository<S> {
     /// Saves one part of a backup, unless it has reported already, and commits the backup if all parts have. A
     /// keyspace that cannot be read fails the part, so that repeating it alone still makes a whole backup.
+    /// A part that begins after its job's commit fails, because the name may have been meant for a new backup.
     /// `on_damage` is told of damage to the previous backup, which this one does not inherit.
     pub async fn create_part(
         &self,
@@ -59,10 +80,11 @@ impl<S: Store> Repository<S> {
         job: Job<'_>,
         on_damage: impl Fn(Error),
     ) -> Result<Outcome<Created>, Error> {
-        let agreed = fingerprint(&(job.part.count, &options.keyspaces, options.is_full, &options.datacenter));
-        let proposal = JobPlan { plan: self.plan(cluster, options).await?, options: agreed.clone() };
-        let stored = self.agree(&format!("{JOBS}/{}", fingerprint(&job.name)), proposal).await?;
-        if stored.options != agreed {
+        let CreateOptions { keyspaces, is_full, datacenter, takes_over, .. } = options;
+        let agreed = fingerprint(&(job.part.count, keyspaces, is_full, datacenter, takes_over));
+        let proposal = JobPlan { plan: self.plan(cluster, options).await?, options: agreed };
+        let stored = self.agree(&format!("{JOBS}/{}", fingerprint(&job.name)), proposal.clone()).await?;
+        if !stored.agrees_with(&proposal) {
             return Err(Error::OtherJob(job.name.into()));
         }
         let id = stored.plan.id;
@@ -80,6 +102,7 @@ impl<S: Store> Repository<S> {
         }
         match manifest.failed.pop() {
             Some(name) => Err(Error::KeepsChanging(name)),
+            None if id < proposal.plan.id => Err(Error::JobFinished(job.name.into(), id)),
             None => Ok(Outcome::FinishedEarlier),
         }
     }
@@ -93,20 +116,18 @@ impl<S: Store> Repository<S> {
         on_damage: impl Fn(Error),
     ) -> Result<Outcome<Created>, Error> {
         let plan = &stored.plan;
-        let reports = Reports {
-            directory: numbered(PARTS, plan.id),
-            prefix: fingerprint(&(name, stored)),
-            count: part.count,
-        };
-        let backup = self.begin(cluster, options, plan.id, Some(part)).await?;
+        let reports =
+            Reports { directory: numbered(PARTS, plan.id), prefix: fingerprint(&name), count: part.count };
+        let backup = self.begin(cluster, options, plan, Some(part)).await?;
         if self.awaited(&reports).await?.contains(&part.index) {
-            let mut report = Vec::new();
+            let mut shares = BTreeMap::new();
             for keyspace in &plan.keyspaces {
-                let saved = backup.save_until_stable(keyspace.clone()).await?;
-                report.push(
-                    saved.map(|saved| Share { segments: backup.layout(&saved.keyspace).0.segments, saved }),
-                );
+                if let Some(saved) = backup.save_until_stable(keyspace.clone()).await? {
+                    let segments = backup.layout(&saved.keyspace).0.segments;
+                    shares.insert(keyspace.name.clone(), Share { segments, saved });
+                }
             }
+            let report = Report { followed: stored.clone(), ended_ms: cluster.now_ms(), shares };
             backup.earlier_damage.take().into_iter().for_each(on_damage);
             self.put(&reports.path(part.index), encode(&report)).await?;
         }
@@ -114,19 +135,21 @@ impl<S: Store> Repository<S> {
         if !awaited.is_empty() {
             return Ok(Outcome::Awaits(awaited));
         }
-        let mut keyspaces: Vec<Vec<Option<Share>>> = plan.keyspaces.iter().map(|_| Vec::new()).collect();
+        let (mut plans, mut shares, mut ended_ms) = (Vec::new(), Vec::new(), 0);
         for index in 0..part.count {
-            let report: Vec<Option<Share>> = self.read_record(&reports.path(index)).await?;
-            if report.len() != keyspaces.len() {
-                return Err(Error::Damaged(reports.path(index), "it does not match its plan"));
+            let report: Report = self.read_record(&reports.path(index)).await?;
+            if !report.followed.agrees_with(stored) {
+                return Err(Error::OtherJob(name.into()));
             }
-            for (shares, share) in keyspaces.iter_mut().zip(report) {
-                shares.push(share);
-            }
+            plans.push(report.followed.plan);
+            shares.push(report.shares);
+            ended_ms = report.ended_ms.max(ended_ms);
         }
+        // Every part has read its keys after the earliest plan was made.
+        let plan = plans.iter().min_by_key(|plan| plan.began_ms).expect("a job has a part");
         let mut reads = Vec::new();
-        for (keyspace, shares) in plan.keyspaces.iter().zip(keyspaces) {
-            let mut read = join(shares);
+        for keyspace in &plan.keyspaces {
+            let mut read = join(shares.iter_mut().map(|shares| shares.remove(&keyspace.name)).collect());
             // The word of one part must not remove a keyspace that exists, because pruning would take its last copy.
             if matches!(read, Ok(None)) {
                 let found = cluster.describe(Some(&keyspace.name)).await;
@@ -136,6 +159,6 @@ impl<S: Store> Repository<S> {
             }
             reads.push(read);
         }
-        backup.commit(plan, reads, Some(name)).await.map(Outcome::Finished)
+        backup.commit(plan, reads, ended_ms, Some(name)).await.map(Outcome::Finished)
     }
 }

@@ -36,9 +36,18 @@ pub enum Error {
     /// Another process committed the backup with this number first.
     #[error("another process finished backup {0} first, so this one was discarded")]
     Overtaken(u64),
+    /// The newest backup, which has this number, is of another cluster.
+    #[error("backup {0} at this location is of another cluster, so no backup was created")]
+    OtherCluster(u64),
+    /// The newest backup has this live keyspace, which the selection leaves out.
+    #[error("the backups at this location hold keyspace {0}, which this one would leave out")]
+    OtherSelection(String),
     /// The job of this name was begun in another way.
-    #[error("job {0} was begun with another number of parts or with other options")]
+    #[error("job {0} was begun with another number of parts, other options or another cluster")]
     OtherJob(String),
+    /// The job of this name had committed the backup with this number before the part began.
+    #[error("job {0} has already created backup {1}, so no new backup was created")]
+    JobFinished(String, u64),
     /// A comparison was asked for before these parts had imported their keys.
     #[error("the parts {0:?} have not imported their keys yet")]
     NotImported(Vec<u32>),

@@ -14,6 +14,9 @@ pub struct Manifest {
     pub ended_ms: u64,
     /// The number of hints that awaited replay when it began, if known.
     pub pending_hints: Option<u64>,
+    /// The ids of the cluster's disks, if known. Clusters can share a name, but not a disk.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disks: Vec<u64>,
     /// The only datacenter that was read, or `None` if all were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<String>,
@@ -22,6 +25,9 @@ pub struct Manifest {
     /// The keyspaces that it could not read. `keyspaces` has an earlier copy of each, if there was one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed: Vec<String>,
+    /// The keyspaces that it lacks because the cluster of the previous backup has dropped them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped: Vec<String>,
     /// The cluster's users.
     #[serde(default)]
     pub users: Users,
@@ -206,6 +212,11 @@ impl SavedKeyspace {
         let slot = usize::from(RingToken(token).slot().0);
         ((slot + 1) * self.segments.len()).saturating_sub(1) >> u16::BITS
     }
+}
+
+/// Returns whether two lists of [`Manifest::disks`] are of the same cluster, or `None` if either is unknown.
+pub(crate) fn is_same_cluster(disks: &[u64], others: &[u64]) -> Option<bool> {
+    (!disks.is_empty() && !others.is_empty()).then(|| disks.iter().any(|disk| others.contains(disk)))
 }
 
 pub(crate) fn objects(runs: &[Run]) -> impl Iterator<Item = &Object> {

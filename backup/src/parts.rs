@@ -89,7 +89,7 @@ impl<S: Store> Repository<S> {
             .map_err(|_| Error::Damaged(path.into(), "it is not a plan or report of this release"))
     }
 
-    /// Returns the plan that was proposed first.
+    /// Returns the plan that was proposed first. Some stores let each of several simultaneous proposals win.
     pub(crate) async fn agree<T: Serialize + DeserializeOwned>(
         &self,
         path: &str,

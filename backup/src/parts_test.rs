@@ -37,10 +37,6 @@ impl Fake {
         now(self.repository().compare_part(self, &restore(manifest), job, None))
     }
 
-    fn backups(&self) -> Vec<u64> {
-        now(self.repository().ids()).unwrap()
-    }
-
     /// Asserts that the store has exactly the data objects of this backup.
     fn assert_holds_only(&self, id: u64) {
         let repository = self.repository();
@@ -116,7 +112,7 @@ fn a_failed_part_is_repeated_alone() {
         assert_eq!(fake.backups(), [1]);
         assert!(matches!(fake.part(job("a", 1, 2)), Ok(Outcome::Finished(_))));
         fake.prune().unwrap();
-        assert!(matches!(fake.part(job("a", 0, 2)), Ok(Outcome::FinishedEarlier)));
+        assert!(matches!(fake.part(job("a", 0, 2)), Err(Error::JobFinished(_, 2))));
         assert_eq!(fake.contents(2).unwrap(), *fake.source.borrow());
         assert!(fake.objects.borrow().keys().any(|path| uploader(path) == Some(1)), "the base is reused");
         fake.assert_holds_only(2);
@@ -143,6 +139,44 @@ fn parts_that_differ_are_not_joined() {
     fake.part(job("c", 1, 3)).unwrap();
     assert!(matches!(fake.part(job("c", 2, 3)), Err(Error::KeepsChanging(_))));
     assert_eq!(fake.backups(), [1]);
+}
+
+#[test]
+fn parts_that_each_win_the_plan_make_one_backup() {
+    let fake = Fake { races: vec!["meta/jobs"], ..Fake::default() };
+    fake.fill(0..40, 1);
+    for (index, now_ms) in [(2, 10), (0, 20), (3, 30)] {
+        fake.now_ms.set(now_ms);
+        assert!(matches!(fake.part(job("a", index, 4)), Ok(Outcome::Awaits(_))));
+    }
+    // The last plan has a keyspace that the others lack.
+    fake.others.replace(vec!["later"]);
+    fake.now_ms.set(40);
+    let Ok(Outcome::Finished(created)) = fake.part(job("a", 1, 4)) else { panic!("not finished") };
+    assert_eq!((created.manifest.began_ms, created.manifest.ended_ms, created.failures.len()), (10, 40, 0));
+    assert_eq!(fake.contents(1).unwrap(), *fake.source.borrow());
+
+    // If such a store also lets two parts commit, the second must not replace the manifest that a prune has seen.
+    let marker = fake.objects.borrow_mut().remove("commits/0000000001").unwrap();
+    fake.now_ms.set(50);
+    assert!(matches!(fake.part(job("a", 0, 4)), Ok(Outcome::Finished(_))));
+    assert_eq!(fake.objects.borrow()["commits/0000000001"], marker);
+}
+
+#[test]
+fn parts_of_other_options_or_clusters_are_refused_whoever_wins_the_plan() {
+    let first = CreateOptions { disks: vec![1], ..Default::default() };
+    for races in [vec![], vec!["meta/jobs"]] {
+        for second in [
+            CreateOptions { is_full: true, ..first.clone() },
+            CreateOptions { disks: vec![2], ..first.clone() },
+        ] {
+            let fake = Fake { races: races.clone(), ..Fake::default() };
+            now(fake.repository().create_part(&fake, &first, job("a", 0, 2), drop)).unwrap();
+            let outcome = now(fake.repository().create_part(&fake, &second, job("a", 1, 2), drop));
+            assert!(matches!(outcome, Err(Error::OtherJob(_))) && fake.backups().is_empty(), "{outcome:?}");
+        }
+    }
 }
 
 #[test]

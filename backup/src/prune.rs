@@ -4,6 +4,9 @@
 //! commit markers are never deleted. It refers to objects of N, which is always kept, and to objects with
 //! higher numbers, which are left alone.
 //!
+//! The last backup that has a keyspace stays, unless a later one says that the keyspace was dropped. Absence proves
+//! nothing, because the later backups may be of a selection or of another cluster.
+//!
 //! The directories of segments are handled separately, so the paths of all blocks are never in memory together.
 
 use crate::create_parts::JobPlan;
@@ -23,12 +26,14 @@ use std::collections::{BTreeMap, BTreeSet};
 const DELETES_MAX: usize = 16;
 
 /// Which backups to keep. One reason is enough, and the newest backup needs none.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Retention {
     /// Keeps this many of the newest.
     pub count: usize,
     /// Keeps those that began at this Unix time or later.
     pub since_ms: Option<u64>,
+    /// The keyspaces whose last backup need not be kept.
+    pub forgotten: Vec<String>,
 }
 
 /// What a prune will do.
@@ -38,6 +43,8 @@ pub struct PrunePlan {
     pub kept: Vec<u64>,
     /// Those of them that remain only because a restore in parts has not finished.
     pub pinned: Vec<u64>,
+    /// Those of them that remain because they are the last to have these keyspaces.
+    pub last_copies: BTreeMap<u64, Vec<String>>,
     /// The backups to remove.
     pub removed: Vec<u64>,
     /// The size of the objects to delete.
@@ -78,19 +85,35 @@ impl<S: Store> Repository<S> {
         let (mut needed, mut newest_indexes) = (BTreeSet::new(), BTreeSet::new());
         let mut indexes: BTreeMap<Option<Directory>, Indexes> = BTreeMap::new();
         let mut is_retained = true;
+        // The keyspaces for which no earlier backup has to stay.
+        let (mut settled, mut last_copies) = (BTreeSet::from_iter(retention.forgotten), BTreeMap::new());
         for id in ids.into_iter().rev() {
             if is_retained && kept.len() >= retention.count.max(1) {
                 is_retained = retention.since_ms.is_some()
                     && Some(self.manifest(id).await?.began_ms) >= retention.since_ms;
             }
-            if !is_retained {
-                if !pins.contains(&id) {
+            let is_wanted = is_retained || pins.contains(&id);
+            let (object, manifest) = match self.open(id).await {
+                // Nothing can be restored without a manifest.
+                Err(error) if error.is_damage() && !is_wanted => {
                     removed.push(id);
                     continue;
                 }
-                pinned.push(id);
+                opened => opened?,
+            };
+            let names = manifest.keyspaces.iter().map(|saved| saved.keyspace.name.clone());
+            let last_of = Vec::from_iter(names.filter(|name| settled.insert(name.clone())));
+            settled.extend(manifest.dropped.iter().cloned());
+            if !is_retained {
+                if !last_of.is_empty() {
+                    last_copies.insert(id, last_of);
+                } else if is_wanted {
+                    pinned.push(id);
+                } else {
+                    removed.push(id);
+                    continue;
+                }
             }
-            let (object, manifest) = self.open(id).await?;
             if id == newest {
                 common.check(manifest.objects())?;
                 newest_indexes.extend(manifest.indexes().map(|index| index.object.path()));
@@ -112,8 +135,9 @@ impl<S: Store> Repository<S> {
                 indexes.entry(Some(Directory { keyspace, segments, segment })).or_default();
             }
         }
+        let directories = Vec::new();
         let plan =
-            PrunePlan { kept, pinned, removed, freed_bytes: 0, newest, directories: Vec::new(), garbage };
+            PrunePlan { kept, pinned, last_copies, removed, freed_bytes: 0, newest, directories, garbage };
         let (plan, needed) = (RefCell::new(plan), RefCell::new(needed));
         let visit = |index: &Object, runs: &[Run], own: &Inventory| -> Result<(), Error> {
             let is_newest = newest_indexes.contains(&index.path());

@@ -2,6 +2,8 @@
 
 #[path = "parts_test.rs"]
 mod in_parts;
+#[path = "locations_test.rs"]
+mod shared_locations;
 #[path = "changed_test.rs"]
 mod with_logs;
 
@@ -26,6 +28,8 @@ struct Fake {
     /// Every listing of the source truncates it, this many times.
     truncations_left: Cell<u32>,
     ignores_conditions: bool,
+    /// Conditional writes below these directories succeed, as if each had checked before any other wrote.
+    races: Vec<&'static str>,
     /// The names of further keyspaces, which are empty.
     others: RefCell<Vec<&'static str>>,
     is_unreadable: Cell<bool>,
@@ -76,7 +80,11 @@ impl Fake {
 
     fn prune(&self) -> Result<(), Error> {
         let repository = self.repository();
-        now(repository.prune(&now(repository.plan_prune(Retention { count: 1, since_ms: None }))?))
+        now(repository.prune(&now(repository.plan_prune(Retention::default()))?))
+    }
+
+    fn backups(&self) -> Vec<u64> {
+        now(self.repository().ids()).unwrap()
     }
 
     fn contents(&self, id: u64) -> Result<Keys, Error> {
@@ -124,7 +132,8 @@ impl Store for &Fake {
     }
 
     async fn put_new(&self, path: &str, bytes: Bytes) -> Result<bool, Cause> {
-        let is_refused = self.objects.borrow().contains_key(path) && !self.ignores_conditions;
+        let is_checked = !self.ignores_conditions && !self.races.iter().any(|it| path.starts_with(it));
+        let is_refused = is_checked && self.objects.borrow().contains_key(path);
         if is_refused { Ok(false) } else { self.put(path, bytes).await.map(|()| true) }
     }
 

@@ -35,6 +35,12 @@ impl Backups {
         self.describe_by(self.0.client.topology().members().map(|member| &member.address), keyspace).await
     }
 
+    /// Returns the ids of the members' disks, which identify the cluster. Nodes before release 0.1.5 name none.
+    pub async fn disks(&self) -> Result<Vec<u64>, Error> {
+        let request = v1::DescribeBackupRequest::default();
+        Ok(self.call(request, |mut node, request| async move { node.describe(request).await }).await?.disks)
+    }
+
     async fn describe_by(
         &self,
         addresses: impl Iterator<Item = &Arc<str>>,

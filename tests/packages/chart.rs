@@ -276,6 +276,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     assert!(release.run_backup_job("1").contains("removed nothing"));
     let log = release.run_backup_job("0");
     assert!(log.contains("created backup 2: 8 keys") && log.contains("removed 0 backups"), "{log}");
+    assert!(release.run_backup_job("0").contains("removed 0 backups"), "a pod can be repeated");
 
     // From here on the nodes' Secrets have only the keys that cert-manager writes.
     fs::create_dir(release.path("certs/nodes/shared")).unwrap();

@@ -8,7 +8,7 @@ use super::{Rate, open, users};
 use crate::args::{self, Global};
 use crate::failure::{Exit, Failure};
 use crate::output::{Output, size};
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use merganser_backup::{CreateOptions, Created, Error, Job, Outcome, Progress};
 use merganser_client::proto::RecordBackupRequest;
@@ -24,7 +24,11 @@ pub(super) struct CreateArgs {
     /// Back up only these keyspaces, separated by commas. Use one location for each selection.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = args::list_item)]
     keyspace: Vec<String>,
-    /// Do not count this as the cluster's last backup, so that it cannot hide a broken schedule from the alert.
+    /// Use a location although its newest backup is of another cluster, or has keyspaces that --keyspace leaves
+    /// out.
+    #[arg(long)]
+    take_over: bool,
+    /// Do not count this as the keyspaces' last backup, so that it cannot hide a broken schedule from the alert.
     #[arg(long)]
     skip_metric: bool,
     /// Upload every key, so that this backup shares no object with earlier ones.
@@ -46,19 +50,22 @@ pub(super) struct CreateArgs {
     single_writer: bool,
     #[command(flatten)]
     parts: JobArgs,
+    /// Succeed if the job has already created its backup. For schedulers that repeat parts, but never a job's name.
+    #[arg(long, requires = "part", help_heading = "Work in parts")]
+    if_absent: bool,
     #[command(flatten)]
     rate: Rate,
 }
 
 /// Warns of the keyspaces that have no copies in the datacenter. Fails if one of them is `wanted` by name.
-async fn check_left_out(datacenter: &str, nodes: &Nodes, wanted: &[String], output: Output) -> Result<()> {
-    for name in nodes.left_out().await? {
+fn check_left_out(datacenter: &str, left_out: &[String], wanted: &[String], output: Output) -> Result<()> {
+    for name in left_out {
         let what = format!("keyspace {name} has no copies in {datacenter}");
-        if wanted.contains(&name) {
+        if wanted.contains(name) {
             return Err(Failure::usage(what, "name another --datacenter, or leave out --local").into());
         }
         if wanted.is_empty() {
-            output.warn(format_args!("warning: {what}, and is not saved"));
+            output.warn(format_args!("warning: {what}, and is not read"));
         }
     }
     Ok(())
@@ -67,16 +74,15 @@ async fn check_left_out(datacenter: &str, nodes: &Nodes, wanted: &[String], outp
 pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Result<Exit> {
     let client = global.connect().await?;
     let (mut nodes, topology) = (Nodes::new(&client, args.rate.mb_per_s), client.topology());
+    let mut elsewhere = Vec::new();
     if args.local {
         nodes.local = Some(topology.clone());
-        check_left_out(topology.datacenter(), &nodes, &args.keyspace, output).await?;
+        elsewhere = nodes.left_out().await?;
+        check_left_out(topology.datacenter(), &elsewhere, &args.keyspace, output)?;
     }
     args.at.create()?;
     let repository = open(&args.at).await?;
-    let mut restoring = Vec::new();
-    if args.keyspace.is_empty() {
-        restoring.extend(client.admin().restoring_keyspaces().await?.into_iter().map(|it| it.name));
-    }
+    let restoring = client.admin().restoring_keyspaces().await?.into_iter().map(|it| it.name).collect();
     let is_finalized = client.admin().status().await.is_ok_and(|status| status.protocol >= FORMAT_2_PROTOCOL);
     let options = CreateOptions {
         keyspaces: args.keyspace,
@@ -84,7 +90,10 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         rereads_all: args.verify,
         rereads_none: args.no_verify,
         restoring,
-        users: users::read(&client.admin(), output).await,
+        elsewhere,
+        disks: nodes.backups.disks().await?,
+        takes_over: args.take_over,
+        users: users::read(&client.admin(), output).await.context("failed to list the users")?,
         is_single_writer: args.single_writer,
         prefers_format_1: !is_finalized,
         pending_hints: nodes.pending_hints().await,
@@ -103,7 +112,11 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         Some(job) => {
             let work =
                 repository.create_part(&nodes, &options, job, |damage| warn_of_damage(&damage, output));
-            match with_progress(output, progress, work).await.map_err(with_hint)? {
+            let outcome = match with_progress(output, progress, work).await {
+                Err(Error::JobFinished(..)) if args.if_absent => Outcome::FinishedEarlier,
+                outcome => outcome.map_err(with_hint)?,
+            };
+            match outcome {
                 Outcome::Finished(created) => created,
                 Outcome::Awaits(parts) => {
                     return show_part(job, &parts, progress, output);
@@ -151,7 +164,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
 fn show_part(job: Job<'_>, awaited: &[u32], progress: &Progress, output: Output) -> Result<Exit> {
     let uploaded_bytes = progress.uploaded_bytes.get();
     let text = match awaited {
-        [] => format!("job {} has already created its backup; another backup needs a new --job", job.name),
+        [] => format!("job {} has created its backup", job.name),
         _ => format!("saved part {}; the backup still needs the parts {awaited:?}", job.part.index),
     };
     let mut json = json!({
@@ -193,7 +206,7 @@ fn warn_of_gaps(created: &Created, options: &CreateOptions, output: Output) {
         output
             .warn(format_args!("warning: keyspace {name} is in the previous backup, but not in the cluster"));
     }
-    for name in &options.restoring {
+    for name in options.restoring.iter().filter(|_| options.keyspaces.is_empty()) {
         output.warn(format_args!(
             "warning: keyspace {name} was not read, because its restore has not finished"
         ));

@@ -26,7 +26,8 @@ use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
 use store::{LocationArgs, Objects};
 
-const SINGLE_WRITER_HINT: &str = "if only one backup runs at a time, pass --single-writer to `backup create`";
+const SINGLE_WRITER_HINT: &str = "use a store with conditional writes; a backup without --part can instead pass \
+    --single-writer, if no other runs at the same time";
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
@@ -42,7 +43,7 @@ enum Action {
     List(LocationArgs),
     /// Read a backup completely and check it, without a cluster.
     Verify(VerifyArgs),
-    /// Remove old backups. The newest always stays.
+    /// Remove old backups. The newest always stays, as does the last one of a keyspace that was not dropped.
     Prune(PruneArgs),
     /// Create keyspaces from a backup. Repeat the command to resume after an interruption.
     Restore(restore::RestoreArgs),
@@ -86,6 +87,9 @@ struct PruneArgs {
     /// Keep all backups that are younger than this, such as 30d.
     #[arg(long, value_name = "TIME", group = "retention", value_parser = args::duration)]
     keep_within: Option<Duration>,
+    /// Do not keep a backup for being the last one that has these keyspaces, separated by commas.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = args::list_item)]
+    forget: Vec<String>,
     /// Do nothing unless the newest backup is that of this job, so that each part can be followed by a prune.
     #[arg(long, value_name = "NAME")]
     after_job: Option<String>,
@@ -200,7 +204,7 @@ async fn prune(args: PruneArgs, output: Output) -> Result<Exit> {
         }
     }
     let since_ms = args.keep_within.map(|age| now_ms().saturating_sub(age.as_millis() as u64));
-    let retention = Retention { count: args.keep.unwrap_or(1) as usize, since_ms };
+    let retention = Retention { count: args.keep.unwrap_or(1) as usize, since_ms, forgotten: args.forget };
     let plan = repository.plan_prune(retention).await.context("nothing was removed")?;
     if !args.dry_run {
         with_progress(output, &repository.progress, repository.prune(&plan)).await?;
@@ -213,8 +217,15 @@ async fn prune(args: PruneArgs, output: Output) -> Result<Exit> {
              meta/pins/{id:010} at the location"
         ));
     }
+    for (id, names) in &plan.last_copies {
+        let names = names.join(",");
+        output.warn(format_args!(
+            "note: backup {id} stays, because it is the last one of {names}; --forget {names} gives that up"
+        ));
+    }
     let verb = if args.dry_run { "would remove" } else { "removed" };
-    let (removed, kept) = (counted(plan.removed.len() as u64, "backup"), plan.kept.len() - plan.pinned.len());
+    let removed = counted(plan.removed.len() as u64, "backup");
+    let kept = plan.kept.len() - plan.pinned.len() - plan.last_copies.len();
     output.result(
         || format!("{verb} {removed} and {}, leaving the newest {kept}", size(plan.freed_bytes)),
         || json!({ "removed": plan.removed, "kept": plan.kept, "freed_bytes": plan.freed_bytes, "dry_run": args.dry_run }),

@@ -172,6 +172,17 @@ pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
         Some(Error::NoSuchKeyspace(_)) => ("not_found", "`merganser keyspace list` shows the keyspaces"),
         Some(Error::NoKeyspaces) => ("not_found", "check that --node names the right cluster"),
         Some(Error::Overtaken(_)) => ("backup_overtaken", "run one backup at a time for each location"),
+        Some(Error::OtherCluster(_)) => (
+            "backup_location_in_use",
+            "give each cluster its own location; if this one replaces the other, pass --take-over once",
+        ),
+        Some(Error::OtherSelection(_)) => (
+            "backup_location_in_use",
+            "give each selection its own location; to stop saving that keyspace here, pass --take-over once",
+        ),
+        Some(Error::JobFinished(..)) => {
+            ("already_exists", "choose a new --job; if this only repeats a part, pass --if-absent")
+        }
         Some(Error::OtherJob(_)) => {
             ("backup_job_differs", "give all parts the same options, or choose a new --job")
         }

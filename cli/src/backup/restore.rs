@@ -5,7 +5,8 @@ use super::parts::{self, JobArgs};
 use super::report::{self, counted, if_nodes_are_down, with_progress};
 use super::salvage::Losses;
 use super::store::LocationArgs;
-use super::{Rate, open, placement, users};
+use super::users::ProtectionArgs;
+use super::{Rate, open, placement};
 use crate::args::{self, Global, PerDatacenter};
 use crate::failure::{Exit, Failure, describe};
 use crate::output::{Output, copies_json, copies_text};
@@ -53,6 +54,8 @@ pub(super) struct RestoreArgs {
     #[arg(long)]
     allow_unlawful_plugin: bool,
     #[command(flatten)]
+    protection: ProtectionArgs,
+    #[command(flatten)]
     parts: JobArgs,
     /// Run the second round of a restore in parts, once all parts are imported. The last part opens the keyspaces.
     #[arg(long, requires = "part", help_heading = "Work in parts")]
@@ -65,6 +68,11 @@ impl RestoreArgs {
     fn select<'a>(&self, manifest: &'a Manifest) -> Result<Vec<&'a SavedKeyspace>, Failure> {
         for name in &self.keyspace {
             report::find_keyspace(manifest, name)?;
+        }
+        if let Some(name) = report::lacking(manifest).next().filter(|_| self.keyspace.is_empty()) {
+            let what = format!("backup {} lacks keyspace {name}, which it failed to read", manifest.id);
+            let hint = "name the others with --keyspace, or choose another backup with --id";
+            return Err(Failure::new("restore_incomplete", what, hint));
         }
         let mut selected = Vec::from_iter(&manifest.keyspaces);
         selected.retain(|saved| self.keyspace.is_empty() || self.keyspace.contains(&saved.keyspace.name));
@@ -169,10 +177,7 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
         report::warn_if_older(saved, output);
     }
     check_names(&nodes, &plan, job).await?;
-    users::warn_if_open(&repository, &manifest, &client.admin(), output).await;
-    for name in report::lacking(&manifest).filter(|_| args.keyspace.is_empty()) {
-        output.warn(format_args!("warning: backup {id} lacks keyspace {name}, which it failed to read"));
-    }
+    args.protection.check(&repository, &manifest, &client.admin()).await?;
     if let Some(job) = job {
         return parts::restore(&repository, &nodes, &plan, job, args.compare, args.salvage, output).await;
     }

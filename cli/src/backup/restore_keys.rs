@@ -6,6 +6,7 @@
 use super::report::{self, counted, with_progress};
 use super::salvage::Losses;
 use super::store::LocationArgs;
+use super::users::ProtectionArgs;
 use super::{codec, nodes, open};
 use crate::args::Global;
 use crate::failure::{Exit, Failure, describe};
@@ -67,6 +68,8 @@ pub(super) struct RestoreKeysArgs {
     /// Go on if the backup is damaged: restore the other keys, list what is lost, and exit with 1.
     #[arg(long)]
     salvage: bool,
+    #[command(flatten)]
+    protection: ProtectionArgs,
     /// Make the changes.
     #[arg(long)]
     yes: bool,
@@ -211,6 +214,7 @@ pub(super) async fn run(args: RestoreKeysArgs, global: &Global, output: Output) 
     let saved = report::find_keyspace(&manifest, &args.keyspace)?;
     report::warn_if_older(saved, output);
     let (client, name) = (connect_with_retries(global).await?, args.into.as_ref().unwrap_or(&args.keyspace));
+    args.protection.check(&repository, &manifest, &client.admin()).await?;
     let saved_settings = nodes::settings(&saved.keyspace)?;
     let settings = client.admin().keyspace(name).await?.settings.unwrap_or_default();
     if jsonl::is_lattice(&saved_settings.policy) != jsonl::is_lattice(&settings.policy) {

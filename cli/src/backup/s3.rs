@@ -14,6 +14,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{Certificate, ClientConfigKey, ClientOptions, Error, ObjectStore, RetryConfig};
 use reqwest::Url;
 use std::env;
+use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ pub(super) fn open(bucket: &str, prefix: &Path, allows_instance_credentials: boo
     // This fails only if a provider is installed already.
     #[allow(deprecated, reason = "deprecated only because it lacks post-quantum algorithms")]
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    let mut builder = checked(AmazonS3Builder::from_env(), allows_instance_credentials)?
+    let mut builder = checked(configured(env::vars_os()), allows_instance_credentials)?
         .with_bucket_name(bucket)
         // Objects are deleted one by one anyway, and some stores lack the bulk request.
         .with_disable_bulk_delete(true)
@@ -55,6 +56,21 @@ pub(super) fn open(bucket: &str, prefix: &Path, allows_instance_credentials: boo
         anyhow::Ok(Arc::new(PrefixStore::new(store, prefix.clone())))
     };
     Ok(Bucket { store: build(true)?, uploads: build(false)? })
+}
+
+/// Applies the `AWS_` variables. An empty one counts as unset, except an endpoint, which would then be Amazon's.
+fn configured(variables: impl IntoIterator<Item = (OsString, OsString)>) -> AmazonS3Builder {
+    let setting = |(name, value): (OsString, OsString)| {
+        let key = name.to_str().filter(|name| name.starts_with("AWS_"))?.to_ascii_lowercase().parse().ok()?;
+        let is_endpoint = matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint);
+        value
+            .into_string()
+            .ok()
+            .filter(|value| is_endpoint || !value.trim().is_empty())
+            .map(|value| (key, value))
+    };
+    let settings = variables.into_iter().filter_map(setting);
+    settings.fold(AmazonS3Builder::new(), |builder, (key, value)| builder.with_config(key, value))
 }
 
 /// Reads the certificate authorities that are trusted besides the system's.
@@ -105,7 +121,7 @@ impl HttpConnector for Connector {
 
 /// Returns whether the operator has set a limit for whole requests.
 fn has_own_timeout() -> bool {
-    env::var_os("AWS_TIMEOUT").is_some()
+    env::var("AWS_TIMEOUT").is_ok_and(|limit| !limit.trim().is_empty())
 }
 
 /// Fails an upload of this size if it takes longer than the slowest supported link would.
@@ -201,6 +217,21 @@ mod tests {
         assert!(refusal(keyed.clone().with_endpoint("http://a:b@localhost")).contains("password"));
         let id = checked(keyed, false).unwrap().get_config_value(&AmazonS3ConfigKey::AccessKeyId);
         assert_eq!(id.as_deref(), Some("id"));
+    }
+
+    /// No store is built here either.
+    #[test]
+    fn an_empty_variable_is_unset_unless_it_is_an_endpoint() {
+        let with_empty = |name: &str| {
+            let variables = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret"), (name, "")];
+            checked(configured(variables.map(|(name, value)| (name.into(), value.into()))), false)
+        };
+        for (name, key) in
+            [("AWS_SESSION_TOKEN", AmazonS3ConfigKey::Token), ("AWS_REGION", AmazonS3ConfigKey::Region)]
+        {
+            assert_eq!(with_empty(name).unwrap().get_config_value(&key), None);
+        }
+        assert_eq!(with_empty("AWS_ENDPOINT_URL").unwrap_err().to_string(), "AWS_ENDPOINT_URL is not a URL");
     }
 
     #[tokio::test(start_paused = true)]

@@ -11,13 +11,16 @@ use object_store::local::LocalFileSystem;
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode};
 use reqwest::Url;
 use std::fs;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The first pause before a request is repeated, and the longest.
 const RETRY_PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
+
+/// The directories of a location that hold keys, values and users.
+const DATA_DIRECTORIES: [&str; 2] = ["data", "segments"];
 
 #[derive(Debug, Args)]
 pub(super) struct LocationArgs {
@@ -71,10 +74,15 @@ fn retry_for(text: &str) -> Result<Duration, String> {
 }
 
 impl LocationArgs {
-    /// Creates the location if it is a directory, readable only by its owner.
+    /// Creates the location if it is a directory, readable only by its owner, and keeps the saved data private.
     pub(super) fn create(&self) -> Result<()> {
         let Location::Directory(dir) = &self.location else { return Ok(()) };
-        create_durably(dir).with_context(|| format!("failed to create the directory {}", dir.display()))
+        create_durably(dir).with_context(|| format!("failed to create the directory {}", dir.display()))?;
+        // A location that exists, such as a mount point, may be open to all accounts.
+        for dir in DATA_DIRECTORIES.map(|name| dir.join(name)) {
+            close_to_others(&dir).with_context(|| format!("failed to make {} private", dir.display()))?;
+        }
+        Ok(())
     }
 
     pub(super) async fn open(&self) -> Result<Objects> {
@@ -155,6 +163,18 @@ fn create_durably(dir: &Path) -> std::io::Result<()> {
         fs::File::open(parent)?.sync_all()?;
     }
     Ok(())
+}
+
+/// Creates a directory if needed, and takes all access from accounts other than its owner and its group.
+fn close_to_others(dir: &Path) -> std::io::Result<()> {
+    use std::io::ErrorKind::{PermissionDenied, Unsupported};
+    create_durably(dir)?;
+    let mode = fs::metadata(dir)?.permissions().mode();
+    match fs::set_permissions(dir, fs::Permissions::from_mode(mode & !0o007)) {
+        // The directory's owner, or the options of a mount, decide.
+        Err(error) if matches!(error.kind(), PermissionDenied | Unsupported) => Ok(()),
+        changed => changed,
+    }
 }
 
 /// Names the cause of a failure. `object_store` has no types for most of them, so this goes by the text.
@@ -295,6 +315,18 @@ mod tests {
             format!("Unable to rename file: {}", std::io::Error::from(rustix::io::Errno::PERM)).into();
         let failure = explain(&Error::Generic { store: "directory", source });
         assert!(crate::failure::describe(&failure.into()).hint.contains("--single-writer"));
+    }
+
+    #[test]
+    fn saved_data_is_private_in_a_public_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, new) = (dir.path().join("data"), dir.path().join("segments"));
+        fs::create_dir(&old).unwrap();
+        fs::set_permissions(&old, fs::Permissions::from_mode(0o755)).unwrap();
+        let location = Location::Directory(dir.path().into());
+        LocationArgs { location, instance_credentials: false, retry_for: Duration::ZERO }.create().unwrap();
+        let modes = [old, new].map(|dir| fs::metadata(dir).unwrap().permissions().mode() & 0o777);
+        assert_eq!(modes, [0o750, 0o700]);
     }
 
     #[test]

@@ -31,27 +31,14 @@ pub(super) struct RestoreUsersArgs {
     yes: bool,
 }
 
-/// Returns the users to save. Failing to list them does not fail a backup.
-pub(super) async fn read(admin: &Admin, output: Output) -> Users {
-    match try_read(admin).await {
-        Ok(Users::Hidden) => {
-            output.note("note: users are not saved, because that needs the right operator");
-            Users::Hidden
-        }
-        Ok(users) => users,
-        Err(error) => {
-            output.warn(format_args!("warning: users are not saved: {}", error.what()));
-            Users::Unknown
-        }
-    }
-}
-
-async fn try_read(admin: &Admin) -> Result<Users, Error> {
+/// Returns the users to save.
+pub(super) async fn read(admin: &Admin, output: Output) -> Result<Users, Error> {
     // Asking first keeps a daily denial out of the audit log.
     let caller = admin.who_am_i().await?;
     let is_operator =
         caller.principal.is_some_and(|user| user.rights.iter().any(|right| right == "operator"));
     if !caller.open && !is_operator && caller.certificate_of.is_empty() {
+        output.note("note: users are not saved, because that needs the right operator");
         return Ok(Users::Hidden);
     }
     let convert = |Principal { name, rights, tokens }| User { name, rights, had_token: !tokens.is_empty() };
@@ -75,33 +62,43 @@ async fn advise_other_backup(repository: &Repository<Objects>) -> Option<String>
     None
 }
 
-/// Warns if data that only some users could read is restored into a cluster that is open to everyone.
-pub(super) async fn warn_if_open(
-    repository: &Repository<Objects>,
-    manifest: &Manifest,
-    admin: &Admin,
-    output: Output,
-) {
-    if !admin.who_am_i().await.is_ok_and(|caller| caller.open) {
-        return;
-    }
-    let advice = match &manifest.users {
-        Users::Saved(users) if users.is_empty() => return,
-        Users::Saved(_) => {
-            format!("`merganser backup restore-users LOCATION --id {}` adds them", manifest.id)
+#[derive(Debug, Args)]
+pub(super) struct ProtectionArgs {
+    /// Restore into a cluster without users although the saved cluster had some. Every client can then read and
+    /// change the data.
+    #[arg(long)]
+    unprotected: bool,
+}
+
+impl ProtectionArgs {
+    /// Refuses to restore data that only some users could read into a cluster that is open to everyone.
+    pub(super) async fn check(
+        &self,
+        repository: &Repository<Objects>,
+        manifest: &Manifest,
+        admin: &Admin,
+    ) -> Result<()> {
+        if self.unprotected || !admin.who_am_i().await?.open {
+            return Ok(());
         }
-        lacking => match advise_other_backup(repository).await {
-            Some(advice) => advice,
-            None if *lacking == Users::Hidden => {
-                "no backup has them, so add them with `merganser user add`".into()
+        let advice = match &manifest.users {
+            Users::Saved(users) if users.is_empty() => return Ok(()),
+            Users::Saved(_) => {
+                format!("`merganser backup restore-users LOCATION --id {}` adds them", manifest.id)
             }
-            None => return,
-        },
-    };
-    output.warn(format_args!(
-        "warning: the saved cluster had users, but this one has none, so every client may read and change the \
-         restored keys; {advice}"
-    ));
+            lacking => match advise_other_backup(repository).await {
+                Some(advice) => advice,
+                None if *lacking == Users::Hidden => {
+                    "no backup has them, so add them with `merganser user add`".into()
+                }
+                None => return Ok(()),
+            },
+        };
+        let what = "the saved cluster had users, but this one has none, so every client could read and change the \
+            restored keys; nothing was changed";
+        let hint = format!("{advice}; or pass --unprotected");
+        Err(Failure::new("restore_unprotected", what, hint).into())
+    }
 }
 
 pub(super) async fn restore(args: RestoreUsersArgs, global: &Global, output: Output) -> Result<Exit> {

@@ -112,13 +112,12 @@ async fn not_every_backup_updates_the_metric() {
     let mut site = Site::start(1).await;
     site.run("keyspace create carts").await;
     site.run("keyspace create orders").await;
-    site.run("backup create some --keyspace carts --skip-metric").await;
-    assert_eq!(site.last_backup_ms().await, 0.0);
+    site.run("backup create all --skip-metric").await;
     site.run("backup create some --keyspace carts").await;
-    let selected_ms = site.last_backup_ms().await;
+    assert_eq!(site.last_backup_ms().await, 0.0);
     site.run("backup create all").await;
     let whole_ms = site.last_backup_ms().await;
-    assert!(0.0 < selected_ms && selected_ms < whole_ms);
+    assert!(whole_ms > 0.0);
 
     let added = site.run("user add reader read:carts").await;
     let operator = std::fs::read_to_string(added["operator_token_file"].as_str().unwrap()).unwrap();
@@ -141,6 +140,8 @@ async fn one_keyspace_does_not_stop_the_others() {
     site.cluster.console("kill c").await.unwrap();
     let (created, _) = site.fails("backup create saved", "not_enough_replicas", "carts").await;
     assert_eq!((&created["keys"], &created["failed"]), (&json!(1), &json!(["carts"])));
-    site.run("backup restore saved --as copy --majority").await;
+    site.fails("backup restore saved --as copy --majority", "restore_incomplete", "lacks keyspace carts")
+        .await;
+    site.run("backup restore saved --keyspace orders --as copy --majority").await;
     assert_eq!(values(&site.client.keyspace("copy"), "ada").await, [b"tea"]);
 }

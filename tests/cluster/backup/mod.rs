@@ -5,6 +5,7 @@ mod datacenters;
 mod increments;
 mod keys;
 mod load;
+mod locations;
 mod parts;
 mod s3;
 mod seaweed;

@@ -47,6 +47,8 @@ async fn parts_and_format_2_restore_whole() {
     assert_eq!(site.run("backup prune saved --keep 1 --after-job b").await["removed"], json!([]));
     assert_eq!(site.run("backup prune saved --keep 1").await["kept"], json!([2]));
     assert_eq!(site.run("backup create saved --job b --part 0/2").await["id"], 3);
+    site.fails("backup create saved --job b --part 0/2", "already_exists", "created backup 3").await;
+    assert_eq!(site.run("backup create saved --job b --part 0/2 --if-absent").await["complete"], true);
 
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/backup-format-2.tar.gz");
     if !fixture.exists() && std::env::var_os("MERGANSER_BLESS").is_some() {

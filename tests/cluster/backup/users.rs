@@ -17,12 +17,17 @@ async fn users_are_restored_on_request() {
     assert_eq!(site.run("backup create saved").await["users"], Value::Null);
     std::fs::rename(site.path("saved"), target.path("saved")).unwrap();
 
-    let restore = target.spawn("backup restore saved").wait_with_output().await.unwrap();
-    let (warning, advice) = (String::from_utf8_lossy(&restore.stderr), "restore-users LOCATION --id 1");
-    assert!(
-        restore.status.success() && warning.contains("had users") && warning.contains(advice),
-        "{warning}"
-    );
+    let advice = "restore-users LOCATION --id 1";
+    target.run("keyspace create live").await;
+    let restore_keys = "restore-keys saved --keyspace carts --into live --key ada --yes";
+    for words in
+        ["restore saved", "restore saved --id 1", "restore saved --id 1 --job a --part 0/1", restore_keys]
+    {
+        let (refusal, _) = target.fails(&format!("backup {words}"), "restore_unprotected", "had users").await;
+        assert!(refusal["error"].to_string().contains(advice), "{refusal}");
+    }
+    assert_eq!(target.run(&format!("backup {restore_keys} --unprotected")).await["created"], 1);
+    target.run("backup restore saved --as copy --unprotected").await;
     let (refusal, _) = target.fails("backup restore-users saved", "not_found", "no users").await;
     assert!(refusal["error"].to_string().contains(advice), "{refusal}");
     assert_eq!(target.run("backup restore-users saved --id 1").await["users"][0]["status"], "would be added");
@@ -37,6 +42,8 @@ async fn users_are_restored_on_request() {
     assert_eq!(column(&target.run("user list").await, "rights"), column(&restored["users"], "rights"));
     let again = target.run("backup restore-users saved --id 1 --yes").await;
     assert_eq!(column(&again["users"], "status"), json!(["exists", "exists", "exists"]));
+
+    target.run("backup restore saved").await;
 
     let renewed = target.run("user renew ada").await;
     target.environment.push(("MERGANSER_TOKEN", ada_token.into()));

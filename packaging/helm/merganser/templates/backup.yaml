@@ -7,7 +7,7 @@
 {{- $parts := .parts | default 1 | int }}
 {{- $partFlags := dict "create" list "prune" list }}
 {{- if gt $parts 1 }}
-{{- $partFlags = dict "create" (list (printf "--part=$(PART)/%d" $parts) "--job=$(JOB)") "prune" (list "--after-job=$(JOB)") }}
+{{- $partFlags = dict "create" (list (printf "--part=$(PART)/%d" $parts) "--job=$(JOB)" "--if-absent") "prune" (list "--after-job=$(JOB)") }}
 {{- end }}
 {{- $nodes := list }}
 {{- range until (int $.Values.nodes) }}

@@ -256,7 +256,7 @@ impl<'w> Stage<'w> {
         let repository = self.repository();
         loop {
             self.pause(4 * period_us).await;
-            let retention = Retention { count: 1 + self.below(3) as usize, since_ms: None };
+            let retention = Retention { count: 1 + self.below(3) as usize, ..Retention::default() };
             let Ok(plan) = repository.plan_prune(retention).await else { continue };
             self.world().backups.bucket.given_up.extend(&plan.removed);
             if matches!(self.unless_killed(repository.prune(&plan)).await, Some(Ok(())))

@@ -12,7 +12,8 @@ const COMMANDS: [&str; 12] = [
     "keyspace create NAME --if-absent",
     "put NAME key value --read-first",
     "keyspace set NAME --siblings-max 50",
-    "backup create backups",
+    // The faults may have replaced every disk since the last backup.
+    "backup create backups --take-over",
     "keyspace truncate NAME --yes NAME",
     "keyspace drop NAME --yes NAME --keep 1h",
     "keyspace restore NAME",
