@@ -199,7 +199,8 @@ impl MetadataService {
         let first = &mut self.proposals.queue[0];
         // Answers count from the request's arrival, so that one probe serves all that were queued.
         let since_ms = first.until_ms - TIMEOUT_MS;
-        let until_ms = *first.probed_ms.get_or_insert(membership.running_ms()) + PROBE_MS;
+        let probed_ms = *first.probed_ms.get_or_insert(membership.running_ms());
+        let until_ms = (since_ms + PROBE_MS).max(probed_ms + 2 * ctx.config.gossip_period_ms);
         self.probe_writers(ctx, membership, &entry, since_ms..until_ms)
     }
 
