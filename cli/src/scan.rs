@@ -277,6 +277,7 @@ pub(crate) fn entry_line(entry: &Entry) -> String {
         Ok(_) if matches!(entry.resolution(), Resolution::Unresolved { .. }) => "(unresolved)".to_owned(),
         Ok(Some(value)) => shown(value),
         Ok(None) => "(nothing)".to_owned(),
+        Err(_) if entry.siblings().len() == 1 => "(unresolved)".to_owned(),
         Err(_) => format!("({} siblings)", entry.siblings().len()),
     };
     format!("{}\t{held}", key::shown(entry.key()))
