@@ -147,8 +147,8 @@ struct Settings {
     /// (counters), or-set (sets) or yjs, also written resolver:PLUGIN or lattice:PLUGIN [default: siblings].
     #[arg(long, help_heading = "Conflicts")]
     policy: Option<String>,
-    /// When a three-way plugin merges concurrent puts. `write` also starts a conflict log of 7 days [default: write
-    /// for a new keyspace with a three-way plugin and no write-back option].
+    /// When a three-way plugin merges concurrent puts [default: write when a keyspace first gets a three-way plugin,
+    /// unless a write-back option is given].
     #[arg(long, value_enum, value_name = "WHEN", help_heading = "Conflicts")]
     merge: Option<MergeAt>,
     /// How many earlier values each version keeps, so that a three-way plugin gets the common ancestor [default: 16
@@ -192,8 +192,8 @@ struct Settings {
     /// What to do with a put whose value the plugin did not validate in time [default: keep].
     #[arg(long, value_enum, help_heading = "Plugin")]
     on_unvalidated: Option<Unvalidated>,
-    /// Log each resolution with its inputs for this time, such as 7d, so that it can be undone. The log also keeps
-    /// values that were deleted since; `off` deletes it [default: 7d with --merge write, otherwise off].
+    /// Log each resolution with its inputs for this time, such as 7d, so that it can be undone; `off` deletes the log
+    /// [default: 7d for siblings and resolvers].
     #[arg(long, value_name = "TIME", value_parser = crate::args::conflict_log, help_heading = "Conflicts")]
     conflict_log: Option<std::time::Duration>,
     /// Keep a change feed for `merganser changes` and the clients. A consumer that falls further behind than this
@@ -374,18 +374,13 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
                     let existing = compiling::after(async { Ok(existing) }, &admin, global, output).await?;
                     return print_keyspace(&existing, output);
                 }
-                created => {
-                    let created = created?;
-                    notes::conflict_log(&created, output);
-                    created
-                }
+                created => created?,
             }
         }
         Action::Set { name, settings, reset, if_revision, force_lattice_change, forget_former_plugins } => {
             let (mut reset, names_config) = (settings.resets(&reset), settings.plugin_config.is_some());
             let settings = settings.into_wire(output)?;
             let names_policy = !settings.policy.is_empty();
-            let starts_merging = settings.merge() == Merge::Write;
             // In a request an empty configuration means "unchanged".
             if names_config && settings.plugin_config.is_empty() {
                 reset.push("plugin_config".into());
@@ -397,9 +392,6 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
                 true => compiling::after(change, &admin, global, output).await?,
                 false => change.await?,
             };
-            if starts_merging {
-                notes::conflict_log(&keyspace, output);
-            }
             if names_policy {
                 notes::existing_conflicts(&keyspace, global, output).await;
             }

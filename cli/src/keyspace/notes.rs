@@ -1,26 +1,11 @@
 //! Tells the operator about consequences of a keyspace's new settings.
 
-use super::views::duration;
 use crate::{args::Global, conflicts, failure, output::Output};
 use anyhow::Result;
-use merganser_client::proto::{self, Merge, dry_run_request::Candidate};
+use merganser_client::proto::{self, dry_run_request::Candidate};
 
 /// How many pages of a dry run are awaited. Each takes up to two seconds.
 const PAGES_MAX: usize = 5;
-
-/// Points out the conflict log that comes with merging at write.
-pub(super) fn conflict_log(keyspace: &proto::Keyspace, output: Output) {
-    if let Some(settings) = &keyspace.settings
-        && settings.merge() == Merge::Write
-        && let Some(kept_ms @ 1..) = settings.conflict_log_ms
-    {
-        output.note(format!(
-            "Merges that may discard an edit are logged for {}. The log retains their values even after a key is \
-             deleted; --conflict-log off removes it.",
-            duration(kept_ms)
-        ));
-    }
-}
 
 /// Says what a newly attached resolver does with the open conflicts.
 pub(super) async fn existing_conflicts(keyspace: &proto::Keyspace, global: &Global, output: Output) {
