@@ -390,6 +390,10 @@ impl Backups for BackupsService {
         if settings.merge == i32::from(v1::Merge::Unspecified) {
             settings.set_merge(v1::Merge::Read);
         }
+        // As in a finalization: in earlier releases only a keyspace that merges at write had a log to decline.
+        if settings.merge() == v1::Merge::Read && settings.conflict_log_ms == Some(0) {
+            settings.conflict_log_ms = None;
+        }
         may_set(&requester, &name, &settings, allow_unlawful_plugin)?;
         place(&mut settings, &self.shared.directory.roster())?;
         // The later steps need these, and a restore that cannot finish should not take the name.

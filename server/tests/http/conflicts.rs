@@ -112,7 +112,13 @@ async fn an_undo_that_deletes_is_undone() {
     http.send("PUT", &key("a"), &context, "tea").await.is(200);
     let body = json!({ "context": http.get(&key("a")).await.is(200).context(), "value": "eggs" });
     http.send("POST", &key("a/resolve"), &[], body.to_string()).await.is(200);
-    undo(&http, &await_entries(&http, 1).await[0], 0).await;
+    let path = format!("{K}/conflicts/log/{}", entries(&http).await[0]);
+    let body = json!({ "input": http.get(&path).await.is(200).json()["inputs"][0]["dots"][0] }).to_string();
+    for _ in 0..2 {
+        http.send("POST", &format!("{path}/undo"), &[("idempotency-key", "undo-1")], body.clone())
+            .await
+            .is(200);
+    }
     http.get(&key("a")).await.is(404);
     undo(&http, &await_entries(&http, 1).await[0], 0).await;
     assert_eq!(http.get(&key("a")).await.is(200).body, "eggs");

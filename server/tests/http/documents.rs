@@ -246,3 +246,20 @@ async fn undo_that_keeps_later_edits_is_not_merged_with_another_undo() {
         undo(1).await.refused(412, "changed");
     }
 }
+
+#[tokio::test]
+#[ignore = "long: compiles plugins on new nodes"]
+async fn deleted_document_leaves_the_conflict_log() {
+    let (_cluster, http, created) = with_document().await;
+    put_title(&http, "a", &created, "first").await.is(200);
+    let merge = put_title(&http, "a", &created, "second").await.is(200).json()["merge"].take();
+    let path = format!("{K}/conflicts/log/{}", merge["log_entry"].as_str().unwrap());
+    let seen = http.get(&key("a")).await.is(200);
+    http.send("DELETE", &key("a"), &[("merganser-context", seen.context())], "").await.is(200);
+    http.get(&path).await.is(404);
+    http.send("PUT", &key("a"), &[("if-none-match", "*")], BASE).await.is(200);
+    let began = std::time::Instant::now();
+    while http.get(&path).await.status != 404 {
+        assert!(began.elapsed().as_secs() < 60, "the entry has returned with its key");
+    }
+}

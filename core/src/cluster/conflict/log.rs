@@ -12,7 +12,7 @@
 //! An entry names no node and no time of its own, so a repeated one overwrites itself. Part 0 is written last,
 //! which makes an entry complete once that part exists.
 
-use super::{Answer, Conflict};
+use super::{Answer, Conflict, SUBMITTED};
 use crate::base::id::{Dot, Millis, PluginHash};
 use crate::base::key;
 use crate::base::limits::VALUE_BYTES_MAX;
@@ -21,7 +21,7 @@ use crate::cluster::view::for_plugin;
 use crate::model::catalog::codec::{put_delete_semantics, read_delete_semantics};
 use crate::model::plugin::{Base, MergeReport, PluginSibling};
 use crate::model::request::SiblingView;
-use crate::model::version::Deletion;
+use crate::model::version::{Deletion, KeyState};
 use crate::protocol::message::forward::{put_optional, put_sibling, read_optional, read_sibling};
 use crate::protocol::message::merge::{put_report, read_report};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -115,16 +115,22 @@ impl LogEntry {
         self.expires_at().map_or(retention_ms, |at| at.since(now).min(retention_ms)).max(1)
     }
 
-    /// Returns whether this delete has seen the entry's inputs, and is not itself the entry's answer.
-    pub fn ends_with(&self, deletion: &Deletion) -> bool {
+    /// Returns whether this delete has seen the entry's inputs, and is not itself the entry's answer. `current` is the
+    /// state of the key at any time after the delete.
+    pub fn ends_with(&self, deletion: &Deletion, current: &KeyState) -> bool {
+        let KeyState::Causal(current) = current else { return false };
         let Deletion { dot: own, seen, replaced, latest } = deletion;
         let mut dots = self.conflict.inputs.iter().flat_map(|input| &input.dots);
         let is_answer =
             self.is_by_hand() && self.answer == Answer::Deleted && dots.any(|dot| replaced.contains(dot));
+        // A value that does not follow the delete may be the result of any entry that no context can identify.
+        let is_contested = current.iter().any(|(dot, _)| dot == own);
+        let has_survivor = current.values().any(|(_, version)| is_contested || version.stamp <= *latest);
         let is_seen = |input: &SiblingView| {
-            // No context has the dot of a merged put or of a retired actor, so only their timestamps can tell.
-            let is_earlier = |dot: &Dot| dot != own && seen.last(dot.actor) == 0 && input.stamp <= *latest;
-            input.dots.iter().all(|dot| seen.contains(*dot) || is_earlier(dot))
+            let is_retired =
+                |dot: &Dot| dot != own && current.seen().last(dot.actor) == 0 && input.stamp <= *latest;
+            let is_unnamed = |dot: &Dot| *dot == SUBMITTED || is_retired(dot);
+            input.dots.iter().all(|dot| seen.contains(*dot) || (!has_survivor && is_unnamed(dot)))
         };
         !is_answer && self.conflict.inputs.iter().all(is_seen)
     }

@@ -7,6 +7,7 @@ use crate::model::catalog::{
 };
 use crate::model::plugin::PluginCall;
 use crate::model::request::*;
+use crate::model::version::Deletion;
 use crate::protocol::admin::{AdminReply, AdminRequest};
 use crate::protocol::event::{Event, Notice};
 use crate::protocol::message::Message;
@@ -320,29 +321,60 @@ fn an_entry_expires_with_the_last_of_its_inputs() {
     }
 }
 
+/// Deletes the key, and returns what its coordinator reports.
+fn delete(cluster: &mut Cluster, context: Bytes, id: u8) -> Option<Box<Deletion>> {
+    let (basis, request_id) = (Basis::Context(context), RequestId([id; 16]));
+    cluster.request(0, Level::One, Operation::Delete { basis, request_id });
+    std::mem::take(&mut cluster.notices).into_iter().find_map(|notice| match notice {
+        Notice::Deleted { deletion, .. } => Some(deletion),
+        _ => None,
+    })
+}
+
+/// Returns how many entries of the log this delete leaves.
+fn kept(cluster: &mut Cluster, deletion: &Deletion) -> usize {
+    let Outcome::Inspected(found) = cluster.request(0, Level::One, Operation::Inspect) else {
+        panic!("not inspected")
+    };
+    log(cluster).iter().filter(|entry| !entry.ends_with(deletion, &found.joined)).count()
+}
+
+#[test]
+fn a_delete_ends_the_entry_of_a_merged_put_unless_its_result_survives() {
+    for is_cut_off in [false, true] {
+        let mut cluster = logged(Policy::Resolver(named("three-way")));
+        cluster.update(Change { merge_at_write: Some(true), ..Change::default() });
+        let base = Basis::Context(cluster.wrote(0, Level::All, "a", Basis::Blind).context);
+        cluster.wrote(0, Level::All, "a b", base.clone());
+        if is_cut_off {
+            cluster.isolate(0);
+            (1..3).for_each(|other| cluster.link(0, other, false));
+            cluster.run();
+        }
+        assert!(cluster.wrote(1, Level::Quorum, "a c", base).merge.unwrap().log_entry.is_some());
+        cluster.advance(10);
+        let context = cluster.get(0, Level::One).context;
+        let deletion = delete(&mut cluster, context, 9).unwrap();
+        cluster.blocked_links.clear();
+        (1..3).for_each(|other| cluster.link(0, other, true));
+        cluster.run_for(1_000);
+        assert_eq!(kept(&mut cluster, &deletion), usize::from(is_cut_off));
+    }
+}
+
 #[test]
 fn a_delete_ends_only_the_entries_that_it_has_seen() {
     let mut cluster = logged(union());
-    let delete = |cluster: &mut Cluster, context: Bytes, id: u8| {
-        let (basis, request_id) = (Basis::Context(context), RequestId([id; 16]));
-        cluster.request(0, Level::All, Operation::Delete { basis, request_id });
-        std::mem::take(&mut cluster.notices).into_iter().find_map(|notice| match notice {
-            Notice::Deleted { deletion, .. } => Some(deletion),
-            _ => None,
-        })
-    };
     let first = cluster.wrote(0, Level::All, "a", Basis::Blind).context;
     cluster.wrote(0, Level::All, "b", Basis::Blind);
     cluster.get(0, Level::All);
     assert_eq!(delete(&mut cluster, first, 8), None, "b survives");
     let context = cluster.get(0, Level::All).context;
     let deletion = delete(&mut cluster, context.clone(), 9).unwrap();
-    let before = log(&mut cluster);
-    assert!(before.len() == 2 && before.iter().all(|entry| entry.ends_with(&deletion)));
+    assert_eq!((log(&mut cluster).len(), kept(&mut cluster, &deletion)), (2, 0));
 
     conflict(&mut cluster, "key", ["c", "d"]);
     cluster.get(0, Level::All);
-    let kept = log(&mut cluster).into_iter().filter(|entry| !entry.ends_with(&deletion));
-    assert_eq!(kept.count(), 1);
+    assert_eq!(kept(&mut cluster, &deletion), 1);
     assert_eq!(delete(&mut cluster, context, 9), None, "a retry deletes nothing");
 }

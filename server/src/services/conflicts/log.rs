@@ -40,24 +40,17 @@ pub(super) enum Rows<'a> {
 
 impl Rows<'_> {
     async fn perform(self, key: Bytes, operation: Operation) -> Result<Outcome, Status> {
-        let (shared, name) = match self {
+        match self {
             Rows::ForCall(keyspace) => {
                 if let Some(why) = why_none(&keyspace.entry) {
                     return Err(problem::invalid("keyspace", why));
                 }
                 let name = KeyspaceEntry::log_name(&keyspace.entry.name);
-                return keyspace.request(&name, key, None, operation).await;
+                keyspace.request(&name, key, None, operation).await
             }
-            Rows::ForNode { kv, keyspace } => (&kv.shared, KeyspaceEntry::log_name(keyspace)),
-        };
-        let request = Request {
-            sloppiness: Sloppiness::Keyspace,
-            ..Request::strict(name, key, Level::Keyspace, operation)
-        };
-        let asked = shared.driver.request(request, std::time::Instant::now(), None, false);
-        match asked.await.ok_or_else(problem::node_stopping)? {
-            Outcome::Failed(why) => Err(problem::status(problem::of(&why, &shared.directory))),
-            outcome => Ok(outcome),
+            Rows::ForNode { kv, keyspace } => {
+                for_node(kv, KeyspaceEntry::log_name(keyspace), key, operation).await
+            }
         }
     }
 
@@ -67,6 +60,24 @@ impl Rows<'_> {
             Rows::ForNode { kv, .. } => kv,
         };
         kv.ids.of_user(None).of(&Bytes::new()).expect("an empty id is replaced by a new one")
+    }
+}
+
+/// Performs an operation on the node's own behalf.
+pub(super) async fn for_node(
+    kv: &KvService,
+    keyspace: String,
+    key: Bytes,
+    operation: Operation,
+) -> Result<Outcome, Status> {
+    let request = Request {
+        sloppiness: Sloppiness::Keyspace,
+        ..Request::strict(keyspace, key, Level::Keyspace, operation)
+    };
+    let asked = kv.shared.driver.request(request, std::time::Instant::now(), None, false);
+    match asked.await.ok_or_else(problem::node_stopping)? {
+        Outcome::Failed(why) => Err(problem::status(problem::of(&why, &kv.shared.directory))),
+        outcome => Ok(outcome),
     }
 }
 
@@ -235,7 +246,7 @@ pub(super) async fn stored(
     mut key: Option<Bytes>,
 ) -> Result<Option<LogEntry>, Status> {
     if key.is_none() {
-        key = row(log, id.index_key()).await?;
+        key = key_of(log, id).await?;
     }
     let Some(key) = key else { return Ok(None) };
     let malformed = |error| Status::data_loss(format!("entry {} of the conflict log: {error}", id_text(id)));
@@ -249,6 +260,11 @@ pub(super) async fn stored(
     let decode = move || LogEntry::decode(id, &parts);
     let decoded = if count > 1 { in_background(decode).await? } else { decode() };
     decoded.map(Some).map_err(malformed)
+}
+
+/// Looks up an entry's key in the index.
+pub(super) async fn key_of(log: Rows<'_>, id: EntryId) -> Result<Option<Bytes>, Status> {
+    row(log, id.index_key()).await
 }
 
 async fn row(log: Rows<'_>, key: Bytes) -> Result<Option<Bytes>, Status> {
@@ -282,9 +298,11 @@ pub(super) async fn write(
     Ok(())
 }
 
-/// Deletes the rows of an entry.
+/// Deletes the parts of an entry. Its index row holds no value, and stays until it expires.
 pub(super) async fn remove(log: Rows<'_>, entry: &LogEntry) -> Result<(), Status> {
-    for (key, _) in entry.rows() {
+    let mut parts = entry.rows();
+    parts.pop();
+    for (key, _) in parts {
         log.perform(key, Operation::Delete { basis: Basis::Blind, request_id: log.new_request_id() }).await?;
     }
     Ok(())

@@ -18,7 +18,7 @@ use merganser_core::model::request::{
 };
 use merganser_core::model::version::{Context, KeyState, Version};
 use merganser_proto::v1::{self, problem::Detail, resolve_request::Choice};
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// How often an undo starts again because the key changed meanwhile, as when the resolution is just being stored.
 const RESTARTS_MAX: usize = 2;
@@ -40,7 +40,10 @@ pub(super) async fn undo(
     request: v1::UndoRequest,
 ) -> Result<v1::WriteReply, Status> {
     let request_id = keyspace.ids.of(&request.request_id).map_err(|problem| keyspace.status(&problem))?;
-    let entry = log::require(keyspace, id).await?;
+    let entry = match log::require(keyspace, id).await {
+        Ok(entry) => entry,
+        Err(status) => return earlier_delete(keyspace, id, request_id).await.ok_or(status),
+    };
     let input = chosen_input(&entry, request.input)?;
     let mut write = Write {
         keyspace,
@@ -95,6 +98,19 @@ pub(super) async fn undo(
             outcome => return outcome,
         }
     }
+}
+
+/// Answers the retry of an undo that has deleted its key, and with it the entry. The index still names the key.
+async fn earlier_delete(
+    keyspace: &Keyspace<'_>,
+    id: EntryId,
+    request_id: RequestId,
+) -> Option<v1::WriteReply> {
+    let key = log::key_of(log::Rows::ForCall(keyspace), id).await.ok()??;
+    let found = keyspace.inspect(key).await.ok()?;
+    let KeyState::Causal(siblings) = &found.joined else { return None };
+    let first = siblings.of_request(request_id)?;
+    Some(v1::WriteReply { dot: Some(convert::dot(first.dot)), ..Default::default() })
 }
 
 fn chosen_input(entry: &LogEntry, dot: Option<v1::Dot>) -> Result<&SiblingView, Status> {
@@ -279,6 +295,13 @@ impl Write<'_> {
         }
     }
 
+    /// Returns whether the key still has an input of the entry. Otherwise an equal request may have stored its answer.
+    async fn is_unused(&self, entry: &LogEntry) -> bool {
+        let Ok(found) = self.keyspace.inspect(self.key.clone()).await else { return false };
+        let live = found.joined.live_dots();
+        entry.conflict.inputs.iter().flat_map(|input| &input.dots).any(|dot| live.contains(dot))
+    }
+
     /// Logs the inputs, if there are any, and then writes.
     async fn send(&self, operation: Operation, now: Millis) -> Result<v1::WriteReply, Status> {
         let Write { keyspace, key, quorum, .. } = self;
@@ -293,9 +316,13 @@ impl Write<'_> {
         match (keyspace.request(&keyspace.entry.name, key.clone(), *quorum, operation).await, entry) {
             (Ok(Outcome::Wrote(reply)), _) => Ok(convert::wrote(reply, &keyspace.shared().directory)),
             (Ok(_), _) => Err(unexpected()),
-            // No attempt can store this answer. If its entry stays, it is merely useless.
-            (Err(status), Some(entry)) if status.code() == Code::InvalidArgument => {
-                let _ = log::remove(log::Rows::ForCall(keyspace), &entry).await;
+            (Err(status), Some(entry))
+                if !matches!(problem_of(&status).detail, Some(Detail::Uncertain(_))) =>
+            {
+                if self.is_unused(&entry).await {
+                    // If this fails too, the entry stays until it expires.
+                    let _ = log::remove(log::Rows::ForCall(keyspace), &entry).await;
+                }
                 Err(status)
             }
             (Err(status), _) => Err(status),

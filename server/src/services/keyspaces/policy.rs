@@ -87,7 +87,7 @@ impl KeyspacesService {
 
     /// Returns the retention of the conflict log that a keyspace with this policy gets by default, if it gets one.
     pub(super) async fn default_conflict_log(&self, policy: &Policy) -> Result<Option<u64>, Status> {
-        let has_log = policy.kind() == Kind::Causal && self.0.coming_protocol().await? >= Protocol::V10;
+        let has_log = policy.kind() == Kind::Causal && self.0.coming_protocol().await? >= Protocol::V11;
         Ok(has_log.then_some(CONFLICT_LOG_MS_DEFAULT))
     }
 
@@ -117,7 +117,11 @@ impl KeyspacesService {
         // The first resolver replaces all siblings that the keyspace has kept.
         let starts_resolving = before.policy == Policy::Siblings && matches!(policy, Policy::Resolver(_));
         if resets_log || (starts_resolving && before.conflict_log_ms.is_none()) {
-            change.conflict_log_ms.get_or_insert(self.default_conflict_log(&policy).await?);
+            let default = self.default_conflict_log(&policy).await?;
+            // Without a default, merging at write may still start the log.
+            if resets_log || default.is_some() {
+                change.conflict_log_ms.get_or_insert(default);
+            }
         }
         let keeps_siblings = before.write_back_delay_ms.is_none();
         if !keeps_siblings && self.is_three_way(&policy).await? && !self.is_three_way(&before.policy).await? {

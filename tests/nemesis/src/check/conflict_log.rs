@@ -28,12 +28,12 @@ impl Findings {
     }
 }
 
-/// Returns whether a delete may have taken effect after all these versions were written.
+/// Returns whether the client of a delete may have seen these versions, or what replaced them.
 fn is_deleted(history: &KeyHistory, inputs: &BTreeSet<Dot>) -> bool {
     let is_input = |write: &&Write| write.outcome.dot().is_some_and(|dot| inputs.contains(&dot));
     let written = history.writes.iter().filter(is_input).map(|write| write.begin).max().unwrap_or(0);
     let mut deletes = history.writes.iter().filter(|write| write.act == WriteKind::Delete);
-    deletes.any(|delete| !is_input(&delete) && delete.outcome != Outcome::Refused && delete.end >= written)
+    deletes.any(|delete| !is_input(&delete) && delete.outcome != Outcome::Refused && delete.begin >= written)
 }
 
 #[cfg(test)]

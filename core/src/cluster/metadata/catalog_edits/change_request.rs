@@ -194,7 +194,7 @@ impl MetadataService {
         self.plan_settled_copies(config, &mut plan, revision);
         check_protocol(&plan.entries, protocol.max(plan.entries.protocol()))?;
         self.plan_change_feeds(&mut plan.entries, revision);
-        self.plan_conflict_logs(&mut plan.entries, revision);
+        self.plan_conflict_logs(&mut plan.entries, revision)?;
         if plan.entries != Catalog::default() {
             if founding.is_some() && plan.layout.is_none() {
                 plan.layout =

@@ -8,6 +8,7 @@
 //!   still verify.
 
 use super::change_request::Plan;
+use super::conflict_logs::start_conflict_logs;
 use crate::base::id::NodeId;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
@@ -79,7 +80,7 @@ impl MetadataService {
         let electorate =
             if !mutant!(config, FinalizesTooEarly) { Electorate::Everybody } else { Electorate::Majority };
         let mut plan = self.plan_cluster_settings(config, Protocol::NEWEST, former, revision);
-        plan.entries.keyspaces = self.with_started_logs(revision);
+        start_conflict_logs(self.catalog(), &mut plan.entries, revision);
         Ok(Plan { electorate, ..plan })
     }
 

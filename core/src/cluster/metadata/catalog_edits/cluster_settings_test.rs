@@ -1,9 +1,11 @@
 //! Tests of protocol finalization and context key rotation.
 
+use super::conflict_logs::start_conflict_logs;
 use super::keyspaces_test::{agreed, ask, create, is_done, update};
 use crate::base::id::KeyspaceId;
 use crate::model::catalog::{
-    CONFLICT_LOG_MS_DEFAULT, Change, ClusterSettings, Grant, KeyspaceEntry, Policy, Protocol, Settings,
+    CONFLICT_LOG_MS_DEFAULT, Catalog, Change, ClusterSettings, Grant, KeyspaceEntry, Policy, Protocol,
+    Settings,
 };
 use crate::model::version::Context;
 use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, ClusterSettingsView, PrincipalChange};
@@ -149,4 +151,27 @@ fn finalization_starts_the_conflict_logs_which_can_then_be_turned_off() {
     assert_eq!(retention(&cluster, "cache"), None);
     ask(&mut cluster, 0, update("carts", Change { conflict_log_ms: Some(None), ..Change::default() }));
     assert_eq!(retention(&cluster, "carts"), None);
+}
+
+#[test]
+fn finalization_gives_dropped_keyspaces_a_log_and_each_log_its_own_id() {
+    let mut by_id = std::collections::BTreeMap::new();
+    let collides = |name: String| {
+        let other = by_id.insert(KeyspaceEntry::id_of(&KeyspaceEntry::log_name(&name)), name.clone())?;
+        Some([name, other])
+    };
+    let names = (0u32..).map(|nth| format!("k{nth}")).find_map(collides).unwrap();
+    let mut cluster = Cluster::new(3);
+    names.iter().for_each(|name| assert!(is_done(&ask(&mut cluster, 0, keyspace(name)))));
+    let name = names[0].clone();
+    ask(&mut cluster, 0, AdminRequest::DropKeyspace { name, keep_ms: 60_000, force: false });
+
+    let mut catalog = agreed(&cluster).clone();
+    catalog.cluster_settings.as_mut().unwrap().protocol = Protocol::V10;
+    let (mut entries, revision) = (Catalog::default(), cluster_settings(&cluster).revision);
+    start_conflict_logs(&catalog, &mut entries, revision);
+    cluster.nodes[0].metadata_service.plan_conflict_logs(&mut entries, revision).unwrap();
+    assert!(entries.dropped[&names[0]].entry.settings.conflict_log_ms.is_some());
+    let [one, other] = names.map(|name| entries.keyspaces[&KeyspaceEntry::log_name(&name)].id);
+    assert_ne!(one, other);
 }

@@ -3,12 +3,15 @@
 //! A log is an internal `lww` keyspace with a time to live. The decree that changes a keyspace also creates,
 //! updates or drops its log, so logged values never outlive a truncation or the end of a restore window.
 
-use crate::base::id::Millis;
+use super::change_request::within;
+use crate::base::id::{KeyspaceId, Millis};
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{CONFLICT_LOG_MS_DEFAULT, Catalog, KeyspaceEntry, Protocol, Revision};
+use crate::model::catalog::{
+    CONFLICT_LOG_MS_DEFAULT, Catalog, KEYSPACES_MAX, KeyspaceEntry, Protocol, Revision,
+};
 use crate::model::version::Kind;
 use crate::protocol::admin::AdminProblem;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 impl MetadataService {
     /// Returns a keyspace that an admin request may name, which a conflict log is not.
@@ -17,25 +20,19 @@ impl MetadataService {
         entry.cloned().ok_or_else(|| AdminProblem::NotFound { what: "keyspace", name: name.to_owned() })
     }
 
-    /// Returns the keyspaces whose logs a finalization starts. One that merges at write has had a log, so its owner
-    /// has declined it.
-    pub(super) fn with_started_logs(&self, revision: Revision) -> BTreeMap<String, KeyspaceEntry> {
-        let lacks_log = |entry: &&KeyspaceEntry| {
-            self.catalog().protocol() < Protocol::V11
-                && entry.settings.policy.kind() == Kind::Causal
-                && entry.settings.conflict_log_ms.is_none()
-                && !entry.settings.merge_at_write
-        };
-        let with_log = |entry: &KeyspaceEntry| {
-            let mut entry = KeyspaceEntry { revision, ..entry.clone() };
-            entry.settings.conflict_log_ms = Some(CONFLICT_LOG_MS_DEFAULT);
-            (entry.name.clone(), entry)
-        };
-        self.catalog().keyspaces.values().filter(lacks_log).map(with_log).collect()
+    /// Chooses an id for a new log that no other entry of its decree has.
+    fn new_log_id(&self, name: &str, entries: &Catalog, revision: Revision) -> KeyspaceId {
+        let names = [name.to_owned()].into_iter().chain((1u64..).map(|nth| format!("{name}/{nth}")));
+        let mut ids = names.map(|name| self.new_id(&name, revision));
+        ids.find(|id| entries.user_of(*id).is_none()).expect("a decree uses only a small fraction of all ids")
     }
 
     /// Adds the changes to conflict logs that follow from these changed entries.
-    pub(super) fn plan_conflict_logs(&self, entries: &mut Catalog, revision: Revision) {
+    pub(super) fn plan_conflict_logs(
+        &self,
+        entries: &mut Catalog,
+        revision: Revision,
+    ) -> Result<(), AdminProblem> {
         let changed: BTreeSet<String> =
             entries.keyspaces.keys().chain(entries.dropped.keys()).cloned().collect();
         for source in changed {
@@ -48,7 +45,7 @@ impl MetadataService {
                 entries.dropped.insert(name.clone(), self.catalog().dropping(obsolete, Millis(0), revision));
             }
             if let Some(settings) = settings {
-                let id = log.map_or_else(|| self.new_id(&name, revision), |log| log.id);
+                let id = log.map_or_else(|| self.new_log_id(&name, entries, revision), |log| log.id);
                 let log = KeyspaceEntry {
                     id,
                     name,
@@ -60,6 +57,32 @@ impl MetadataService {
                 };
                 entries.keyspaces.insert(log.name.clone(), log);
             }
+        }
+        // The log of a keyspace that can be restored counts too, and no catalog with more entries could be decoded.
+        let present = &self.catalog().keyspaces;
+        match entries.keyspaces.keys().filter(|name| !present.contains_key(*name)).count() {
+            0 => Ok(()),
+            added => within("keyspaces and conflict logs", present.len() + added, 2 * KEYSPACES_MAX),
+        }
+    }
+}
+
+/// Adds the keyspaces whose logs a finalization starts, including dropped ones that can be restored. One that
+/// merges at write has had a log, so its owner has declined it.
+pub(super) fn start_conflict_logs(catalog: &Catalog, entries: &mut Catalog, revision: Revision) {
+    let lacks_log = |entry: &&KeyspaceEntry| {
+        catalog.protocol() < Protocol::V11
+            && entry.settings.policy.kind() == Kind::Causal
+            && entry.settings.conflict_log_ms.is_none()
+            && !entry.settings.merge_at_write
+    };
+    for entry in catalog.stored().filter(lacks_log) {
+        let (name, mut entry) = (entry.name.clone(), KeyspaceEntry { revision, ..entry.clone() });
+        entry.settings.conflict_log_ms = Some(CONFLICT_LOG_MS_DEFAULT);
+        if let Some(dropped) = catalog.restorable(&name, Millis(0)) {
+            entries.dropped.insert(name, catalog.dropping(entry, dropped.until, revision));
+        } else {
+            entries.keyspaces.insert(name, entry);
         }
     }
 }

@@ -71,7 +71,8 @@ impl MetadataService {
             },
             found => found?,
         };
-        within("names of dropped keyspaces", catalog.dropped.len() + 1, DROPPED_MAX)?;
+        let names = catalog.dropped.keys().filter(|name| !KeyspaceEntry::is_log_name(name));
+        within("names of dropped keyspaces", names.count() + 1, DROPPED_MAX)?;
         let dropped = catalog.dropping(entry, until, revision);
         Ok(Plan::new(of_dropped([dropped])))
     }
