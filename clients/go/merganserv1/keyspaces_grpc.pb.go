@@ -43,13 +43,15 @@ type KeyspacesClient interface {
 	Update(ctx context.Context, in *UpdateKeyspaceRequest, opts ...grpc.CallOption) (*KeyspaceReply, error)
 	Get(ctx context.Context, in *GetKeyspaceRequest, opts ...grpc.CallOption) (*KeyspaceReply, error)
 	List(ctx context.Context, in *ListKeyspacesRequest, opts ...grpc.CallOption) (*ListKeyspacesReply, error)
-	// Drops a keyspace, which immediately stops all reads and writes. Every node deletes the keys later,
-	// including nodes that are currently offline. Requires a majority of the voters and a finalized cluster.
+	// Drops a keyspace, which stops all reads and writes. Every node deletes the keys later, including nodes that
+	// are currently offline. Requires a majority of the voters and a finalized cluster. If members that can
+	// acknowledge writes do not learn of the drop, it fails with `Uncertain` and CAUSE_UNACKNOWLEDGED, unless
+	// `force` is set.
 	Drop(ctx context.Context, in *DropKeyspaceRequest, opts ...grpc.CallOption) (*KeyspaceReply, error)
 	// Restores a dropped keyspace. Fails with NOT_FOUND if its retention period has ended.
 	Restore(ctx context.Context, in *RestoreKeyspaceRequest, opts ...grpc.CallOption) (*KeyspaceReply, error)
 	// Deletes all keys but keeps the keyspace. The keys cannot be restored, and contexts issued before the
-	// truncation are rejected.
+	// truncation are rejected. It can end as `Uncertain` in the same way as `Drop`.
 	Truncate(ctx context.Context, in *TruncateKeyspaceRequest, opts ...grpc.CallOption) (*KeyspaceReply, error)
 }
 
@@ -144,13 +146,15 @@ type KeyspacesServer interface {
 	Update(context.Context, *UpdateKeyspaceRequest) (*KeyspaceReply, error)
 	Get(context.Context, *GetKeyspaceRequest) (*KeyspaceReply, error)
 	List(context.Context, *ListKeyspacesRequest) (*ListKeyspacesReply, error)
-	// Drops a keyspace, which immediately stops all reads and writes. Every node deletes the keys later,
-	// including nodes that are currently offline. Requires a majority of the voters and a finalized cluster.
+	// Drops a keyspace, which stops all reads and writes. Every node deletes the keys later, including nodes that
+	// are currently offline. Requires a majority of the voters and a finalized cluster. If members that can
+	// acknowledge writes do not learn of the drop, it fails with `Uncertain` and CAUSE_UNACKNOWLEDGED, unless
+	// `force` is set.
 	Drop(context.Context, *DropKeyspaceRequest) (*KeyspaceReply, error)
 	// Restores a dropped keyspace. Fails with NOT_FOUND if its retention period has ended.
 	Restore(context.Context, *RestoreKeyspaceRequest) (*KeyspaceReply, error)
 	// Deletes all keys but keeps the keyspace. The keys cannot be restored, and contexts issued before the
-	// truncation are rejected.
+	// truncation are rejected. It can end as `Uncertain` in the same way as `Drop`.
 	Truncate(context.Context, *TruncateKeyspaceRequest) (*KeyspaceReply, error)
 	mustEmbedUnimplementedKeyspacesServer()
 }

@@ -629,9 +629,10 @@ func (Problem_Retry) EnumDescriptor() ([]byte, []int) {
 type Uncertain_Cause int32
 
 const (
-	// The node runs a release before 0.1.4, or this is an administrative change.
+	// The node runs a release before 0.1.4, or an administrative change may or may not have been chosen.
 	Uncertain_CAUSE_UNSPECIFIED Uncertain_Cause = 0
-	// Too few replicas acknowledged in time. Retry with the same request id.
+	// Too few replicas acknowledged in time. Retry with the same request id. With `change`: a drop or truncation
+	// was chosen, but members that can acknowledge writes have not stored it. Keep writers away until they are back.
 	Uncertain_CAUSE_UNACKNOWLEDGED Uncertain_Cause = 1
 	// The key no longer shows whether an earlier attempt took effect. No retry can find out, so read the key.
 	Uncertain_CAUSE_FORGOTTEN Uncertain_Cause = 2
@@ -2055,8 +2056,8 @@ type PutRequest struct {
 	CanSendBase bool `protobuf:"varint,18,opt,name=can_send_base,json=canSendBase,proto3" json:"can_send_base,omitempty"`
 	// Fails with `Changed` if the plugin reports that this put and a write that its client has not seen changed
 	// the same part of the value, or cannot resolve them. The client can then read and edit again, which keeps
-	// increments exact. Writes that the coordinator has not received yet are not checked. Ignored unless the
-	// keyspace merges at write.
+	// increments exact. Writes that the coordinator has not received yet are not checked. Unless the keyspace
+	// merges at write, it makes `context` mean the same as `if_unchanged_since`.
 	RefuseOverlap bool `protobuf:"varint,19,opt,name=refuse_overlap,json=refuseOverlap,proto3" json:"refuse_overlap,omitempty"`
 	// Set if `request_id` may have been sent before at an unknown time, for example by a process that crashed.
 	// The write then goes to the key's first live primary, so that its attempts meet at one node. An atomic key that
@@ -2593,7 +2594,8 @@ type ApplyRequest struct {
 	// An existing value, too, lives for at least the TTL from now. Its time of expiry never moves earlier.
 	ExtendTtl bool `protobuf:"varint,12,opt,name=extend_ttl,json=extendTtl,proto3" json:"extend_ttl,omitempty"`
 	// A query, as in `QueryRequest.path`, of the state right after this operation. The reply has its answer, of at
-	// most 1 MiB. If the query fails, the operation has no effect. It needs the `read` right.
+	// most 1 MiB. If the query fails, the operation has no effect. It needs the `read` right. The query fails with
+	// `Unresolved` if the key has a quarantined operand.
 	Query []byte `protobuf:"bytes,13,opt,name=query,proto3,oneof" json:"query,omitempty"`
 	// Set once an attempt has had an unknown outcome; see `PutRequest.retry_of_ms_ago`. Nodes before release 0.1.4
 	// ignore this field and the next three.

@@ -85,7 +85,8 @@ const (
 	LawCheck_OUTCOME_PASSED      LawCheck_Outcome = 1
 	// No binding law was found broken, but some could not be tried. The plugin can be attached.
 	LawCheck_OUTCOME_INCOMPLETE LawCheck_Outcome = 2
-	// A binding law is broken. Attaching the plugin requires `allow_unlawful_plugin`.
+	// A binding law is broken, or L11 is and the module does not allow it. Attaching the plugin requires
+	// `allow_unlawful_plugin`.
 	LawCheck_OUTCOME_FAILED LawCheck_Outcome = 3
 )
 

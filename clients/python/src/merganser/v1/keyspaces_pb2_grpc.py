@@ -84,8 +84,10 @@ class KeyspacesServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Drop(self, request, context):
-        """Drops a keyspace, which immediately stops all reads and writes. Every node deletes the keys later,
-        including nodes that are currently offline. Requires a majority of the voters and a finalized cluster.
+        """Drops a keyspace, which stops all reads and writes. Every node deletes the keys later, including nodes that
+        are currently offline. Requires a majority of the voters and a finalized cluster. If members that can
+        acknowledge writes do not learn of the drop, it fails with `Uncertain` and CAUSE_UNACKNOWLEDGED, unless
+        `force` is set.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -100,7 +102,7 @@ class KeyspacesServicer(object):
 
     def Truncate(self, request, context):
         """Deletes all keys but keeps the keyspace. The keys cannot be restored, and contexts issued before the
-        truncation are rejected.
+        truncation are rejected. It can end as `Uncertain` in the same way as `Drop`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

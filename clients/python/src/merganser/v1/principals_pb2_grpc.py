@@ -6,8 +6,9 @@ from merganser.v1 import principals_pb2 as merganser_dot_v1_dot_principals__pb2
 
 
 class PrincipalsStub(object):
-    """A cluster without users is open: anyone who can reach it may do everything. Adding the first user enables
-    access control permanently. All changes require a majority of the voters.
+    """A cluster without users is open: every client with a certificate may do everything, and so may everyone if the
+    node has no TLS. With TLS, an anonymous caller has only the rights granted to `anyone`, with or without users.
+    Adding the first user enables access control permanently. All changes require a majority of the voters.
     """
 
     def __init__(self, channel):
@@ -49,8 +50,9 @@ class PrincipalsStub(object):
 
 
 class PrincipalsServicer(object):
-    """A cluster without users is open: anyone who can reach it may do everything. Adding the first user enables
-    access control permanently. All changes require a majority of the voters.
+    """A cluster without users is open: every client with a certificate may do everything, and so may everyone if the
+    node has no TLS. With TLS, an anonymous caller has only the rights granted to `anyone`, with or without users.
+    Adding the first user enables access control permanently. All changes require a majority of the voters.
     """
 
     def Add(self, request, context):
@@ -136,8 +138,9 @@ def add_PrincipalsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Principals(object):
-    """A cluster without users is open: anyone who can reach it may do everything. Adding the first user enables
-    access control permanently. All changes require a majority of the voters.
+    """A cluster without users is open: every client with a certificate may do everything, and so may everyone if the
+    node has no TLS. With TLS, an anonymous caller has only the rights granted to `anyone`, with or without users.
+    Adding the first user enables access control permanently. All changes require a majority of the voters.
     """
 
     @staticmethod
