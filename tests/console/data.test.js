@@ -7,6 +7,7 @@ import { after, afterEach, test } from "node:test";
 import { ROOT, launch, visit } from "./browser.js";
 import { startCluster } from "./cluster.js";
 
+const WEEK_MS = 7 * 86_400_000;
 const ONE_SIDE = "Write to one replica, without checking for other writes";
 
 const [browser, cluster] = await Promise.all([launch(), startCluster("--insecure")]);
@@ -217,6 +218,115 @@ test("an edit keeps the bytes and line endings that the user did not touch", asy
   await field("Plugin configuration").press("Space");
   await submit("Save");
   assert.equal((await (await request("configured")).json()).settings.plugin_config, "{\r\n\n} ");
+});
+
+/** Undoes the newest resolution of the key that is shown. @type {(key: string, wanted: string) => Promise<void>} */
+async function beginUndo(key, wanted) {
+  await follow(key, card("Past resolutions"));
+  await press("Undo to this", version(wanted));
+}
+
+test("resolutions by hand can be undone, in keyspaces that the form has created", async () => {
+  for (const [keyspace, label] of [
+    ["kept", "siblings"],
+    ["merged", "text-merge (three-way merge)"],
+  ]) {
+    await show("keyspaces", "Keyspaces");
+    await press("New keyspace");
+    await field("Name").fill(keyspace);
+    await field("Policy").selectOption({ label });
+    assert.equal(await field("Conflict log").inputValue(), `${WEEK_MS}`);
+    await submit("Create");
+    for (const key of ["picked", "typed"]) {
+      for (const value of ["first\n", "second\n"]) await send("PUT", `${keyspace}/keys/${key}?blind`, value);
+      await showKey(keyspace, key);
+      await (key === "picked" ? press("Keep this", version("first")) : press("Merge by hand"));
+      await sees("You can undo that").then(() => picture(`resolve-${key}`));
+      if (key === "typed") await field("Value").fill("first\n");
+      await submit(key === "picked" ? "Keep" : "Save");
+      assert.equal(await text(keyspace, key), "first\n");
+      await beginUndo(key, "second");
+      await sees("by hand", page.locator(".heading")).then(() => picture("undo-by-hand"));
+      await submit("Undo");
+      assert.equal(await text(keyspace, key), "second\n");
+    }
+  }
+});
+
+test("what an attached resolver has discarded is recovered after a rollback", async () => {
+  for (const [plugin, merge] of [
+    ["lww", "read"],
+    ["json-merge", "write"],
+  ]) {
+    const keyspace = `attached-${plugin}`;
+    await create(keyspace, { policy: "siblings", conflict_log_ms: 0, write_back_delay_ms: 0 });
+    const prices = ['{"price":10}', '{"price":20}'];
+    for (const value of prices) await send("PUT", `${keyspace}/keys/tea?blind`, value);
+    await show("plugins", "Plugins");
+    await follow(plugin);
+    await field("Keyspace").selectOption(keyspace);
+    await press("Attach");
+    assert.equal(await field("Conflict log").inputValue(), `${WEEK_MS}`);
+    await picture(`attach-${plugin}`);
+    await submit("Attach");
+    const { settings } = await (await request(keyspace)).json();
+    assert.deepEqual([settings.conflict_log_ms, settings.merge], [WEEK_MS, merge]);
+
+    const winner = await text(keyspace, "tea");
+    await show(`conflicts?keyspace=${keyspace}`, "Conflicts");
+    await sees("No open conflicts");
+    await follow(keyspace);
+    await press("Roll back");
+    await submit("Roll back");
+    await showKey(keyspace, "tea");
+    const loser = String(prices.find((it) => it !== winner));
+    await beginUndo("tea", `"price": ${JSON.parse(loser).price}`);
+    await submit("Undo");
+    assert.equal(await text(keyspace, "tea"), loser);
+  }
+});
+
+test("the form turns the log off and merges at read only if the user says so", async () => {
+  await create("declined", { policy: "siblings" });
+  await show("keyspace?keyspace=declined", "declined");
+  await press("Settings");
+  await field("Policy").selectOption({ label: "json-merge (three-way merge)" });
+  await field("Merge concurrent puts").selectOption("At read");
+  await field("Conflict log").selectOption("Off");
+  await submit("Save");
+  const { settings } = await (await request("declined")).json();
+  assert.deepEqual([settings.conflict_log_ms ?? 0, settings.merge], [0, "read"]);
+});
+
+test("a second undo that merges brings back its version whole, or is refused", async () => {
+  const [alps, coast] = [
+    { to: "Alps", pack: ["map"] },
+    { to: "Coast", pack: ["towel"] },
+  ];
+  for (const key of ["trip", "edited-trip"]) {
+    const stored = async () => JSON.parse(await text("docs", key));
+    await put("docs", key, JSON.stringify({ to: "Home", pack: [] }));
+    await showKey("docs", key);
+    await beginEdit(JSON.stringify(coast));
+    await put("docs", key, JSON.stringify(alps));
+    await submit("Save");
+    await press("Undo to this", version("Alps"));
+    await submit("Undo");
+    assert.deepEqual(await stored(), alps);
+    if (key === "edited-trip") await put("docs", key, JSON.stringify({ ...alps, days: 3 }));
+    await beginUndo(key, "Coast");
+    await press("Undo");
+    await field("Merge with what was written since").check();
+    if (key === "trip") {
+      await submit("Undo");
+      assert.deepEqual(await stored(), coast);
+    } else {
+      await press("Undo");
+      await sees("nothing was done").then(() => picture("undo-refused"));
+      assert.deepEqual(await stored(), { ...alps, days: 3 });
+    }
+  }
+  assertClean(412);
 });
 
 test("an edit of a lattice keeps its expiry", async () => {

@@ -20,12 +20,13 @@ import {
   keyLink,
   link,
   live,
+  messageOf,
   muted,
   notice,
   pager,
   table,
-  toast,
 } from "../ui/widgets.js";
+import { finish } from "../ui/writes.js";
 /** @import { Child } from "../lib/dom.js" */
 /** @import { Page } from "../lib/router.js" */
 
@@ -85,12 +86,14 @@ export async function conflicts(params, signal) {
     return [table(["Key", "Versions", "Size", "Since"], rows, none), pager("open", next)];
   };
   const logged =
-    keyspace.settings?.merge === "write" ? "merge that may discard a change" : "conflict that the policy settles";
+    keyspace.settings?.merge === "write"
+      ? "Merges that may discard a change appear here, and so do resolutions by hand."
+      : "Conflicts appear here once the policy or a user has settled them.";
   const drawLog = async () => {
     if (!retention)
       return empty(
         "The conflict log is off",
-        "Turn it on to see what a resolver did, and to undo it.",
+        "Turn it on to review resolutions, and to undo them.",
         button("Settings", () => settingsDialog(keyspace)),
       );
     const { items, next } = await api.collect(
@@ -98,7 +101,7 @@ export async function conflicts(params, signal) {
       (page) => api.log(name, page),
       (reply) => reply.entries,
     );
-    return [logTable(name, items, empty("No resolutions", `Each ${logged} appears here.`)), pager("log", next)];
+    return [logTable(name, items, empty("No resolutions", logged)), pager("log", next)];
   };
   const [open, log] = await Promise.all([drawOpen, drawLog].map((draw) => live(PERIOD_MS, signal, draw)));
   const choose = select(
@@ -129,15 +132,18 @@ function undo(keyspace, entry, version, number) {
       keep_later: keepLater.box.checked,
       ttl_ms: hasExpired ? 0 : undefined,
     };
-    await api.undo(keyspace, entry.id, attempts, request).catch((error) => {
+    const write = api.undo(keyspace, entry.id, attempts, request).catch((error) => {
       if (!isProblem(error, "changed")) throw error;
       force.view.hidden = false;
       keepLater.view.hidden = !entry.answer?.report;
-      if (keepLater.box.checked) throw error;
-      throw new Error("The key was written after this resolution, so nothing was undone.");
+      throw new Error(
+        request.keep_later ? messageOf(error) : "The key was written after this resolution, so nothing was undone.",
+      );
     });
-    toast(`Version ${number} is back.`);
-    go("key", keyOf(keyspace, entry));
+    const done = request.keep_later
+      ? `Merged version ${number} with what was written since.`
+      : `Version ${number} is back.`;
+    await finish(keyOf(keyspace, entry), write, done, !version.content);
   });
 }
 
@@ -146,7 +152,13 @@ export async function resolution({ keyspace, id, from }) {
   const [entry, { plugins }] = await Promise.all([api.entry(keyspace, id), api.plugins()]);
   const [key, hash] = [keyOf(keyspace, entry), entry.answer?.plugin_hash];
   const plugin = plugins.find((it) => it.hash === hash);
-  const by = plugin ? link(plugin.name, "plugin", { hash }) : hash ? `plugin ${shortHash(hash)}` : "the policy";
+  const by = plugin
+    ? link(plugin.name, "plugin", { hash })
+    : hash
+      ? `plugin ${shortHash(hash)}`
+      : entry.policy_epoch
+        ? "the policy"
+        : "hand";
   const trail = [link("Conflicts", "conflicts", { keyspace }), link(keyspace, "keyspace", { keyspace })];
   return [
     heading(

@@ -3,7 +3,7 @@
 import * as api from "../lib/api.js";
 import { keyName, sizeOf, toHex } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
-import { count } from "../lib/format.js";
+import { count, duration } from "../lib/format.js";
 import { events, isProblem } from "../lib/http.js";
 import { sleep } from "../lib/router.js";
 import { checkbox, dialog, field, input, valueEditor } from "../ui/forms.js";
@@ -84,11 +84,19 @@ function valueFields(content) {
   };
 }
 
-/** Unlike a put, a resolution is logged. It keeps the expiry by itself. @type {(key: Key, state: Api["ExplainReply"]) => Promise<void>} */
-async function mergeByHand(key, state) {
+/** Says whether a resolution by hand can be undone. @param {Api["KeyspaceSettings"]} [settings] */
+const undoNote = (settings) =>
+  settings?.conflict_log_ms
+    ? `You can undo that in the conflict log for up to ${duration(settings.conflict_log_ms)}.`
+    : "The conflict log is off, so that cannot be undone.";
+
+/** Unlike a put, a resolution is logged. It keeps the expiry by itself. @type {(key: Key, state: Api["ExplainReply"], settings?: Api["KeyspaceSettings"]) => Promise<void>} */
+async function mergeByHand(key, state, settings) {
   const [content, start] = await startOf(key, state);
   const fields = valueFields(content);
-  const effect = muted(`This starts from ${start}, and replaces all ${state.versions.length} versions.`);
+  const effect = muted(
+    `This starts from ${start}, and replaces all ${state.versions.length} versions. ${undoNote(settings)}`,
+  );
   dialog("Merge by hand", [effect, fields.view], "Save", async (attempts) => {
     const { bytes, type } = await fields.get();
     await finish(
@@ -130,9 +138,10 @@ function apply(key, { policy }) {
 }
 
 /** @type {(key: Key, state: Api["ExplainReply"]) => void} */
-function remove(key, { policy, context }) {
+function remove(key, { policy, context, entries }) {
+  const effect = entries.length > 0 && muted("This also deletes its entries in the conflict log.");
   const side = oneSide(policy);
-  dialog("Delete this key", [h("p", "key", keyName(key)), side.view], "Delete", (attempts) =>
+  dialog("Delete this key", [h("p", "key", keyName(key)), effect, side.view], "Delete", (attempts) =>
     finish(key, api.remove(key, attempts, conditionOf(policy, context, side.isChosen())), "Deleted.", true),
   );
 }
@@ -151,8 +160,8 @@ const answerView = (answer) => [
   valueView(answer),
 ];
 
-/** @type {(key: Key, state: Awaited<ReturnType<typeof stateOf>>, takesOperations: boolean) => Promise<Child>} */
-async function contents(key, state, takesOperations) {
+/** @type {(key: Key, state: Awaited<ReturnType<typeof stateOf>>, takesOperations: boolean, settings?: Api["KeyspaceSettings"]) => Promise<Child>} */
+async function contents(key, state, takesOperations, settings) {
   const { versions, context, revision, failed } = state;
   if (failed) return card("Value", null, failure(failed));
   if (!versions.length && !isAtomic(state.policy) && silent(state))
@@ -176,7 +185,7 @@ async function contents(key, state, takesOperations) {
   const pick = ({ dots, content }, number) =>
     dialog(
       `Keep version ${number}`,
-      h("p", "", `This discards ${count(versions.length - 1, "other version")}.`),
+      h("p", "", `This discards ${count(versions.length - 1, "other version")}. ${undoNote(settings)}`),
       "Keep",
       (attempts) =>
         finish(key, api.resolve(key, attempts, { context, pick: dots[0] }), `Kept version ${number}.`, !content),
@@ -252,7 +261,7 @@ export async function key(params, signal) {
         : empty("No resolutions", "The log has no entry for this key.");
     const history =
       hasConflicts(state.policy) && card("Past resolutions", null, logTable(key.keyspace, state.entries, none));
-    fill(body, await contents(key, state, takesOperations), replicas(state), history);
+    fill(body, await contents(key, state, takesOperations, keyspace.settings), replicas(state), history);
     fill(about, policyBadge(keyspace), isConflict(state) && badge("open conflict", "warn"));
     fill(
       actions,
@@ -261,7 +270,7 @@ export async function key(params, signal) {
         ? button("Apply an operation", () => apply(key, state), "primary")
         : !state.failed &&
             (isConflict(state)
-              ? button("Merge by hand", () => mergeByHand(key, state), "primary")
+              ? button("Merge by hand", () => mergeByHand(key, state, keyspace.settings), "primary")
               : button("Edit", () => edit(key, state, keyspace.settings), "primary")),
     );
   };

@@ -8,7 +8,6 @@ import { fill, h } from "../lib/dom.js";
 import { Problem } from "../lib/http.js";
 import { go, sleep } from "../lib/router.js";
 import { form, textField } from "../ui/forms.js";
-import { DAY_MS } from "../ui/policy.js";
 import { valueView } from "../ui/value.js";
 import { badge, button, card, empty, heading, toneOf } from "../ui/widgets.js";
 /** @import { Key } from "../lib/bytes.js" */
@@ -52,9 +51,7 @@ async function store() {
   if (dev?.partition) await command("heal");
   if (!(await api.keyspaces()).keyspaces.some(({ name }) => name === KEYSPACE)) {
     // The tour ends at a log entry, and a keyspace that merges at write logs only lossy merges.
-    await whenConnected(() =>
-      api.createKeyspace(KEYSPACE, { policy: "json-merge", merge: "read", conflict_log_ms: DAY_MS, quorums: "strict" }),
-    );
+    await whenConnected(() => api.createKeyspace(KEYSPACE, { policy: "json-merge", merge: "read", quorums: "strict" }));
   }
   const key = keyOf(KEYSPACE, { key: `cart-${Date.now() % 1_000_000}` });
   const [attempts, options] = [new Attempts(), { headers: { "if-none-match": "*" }, query: { write: "all" } }];

@@ -8,7 +8,8 @@ import { go, reload } from "../lib/router.js";
 import { checkbox, dialog, field, input, select, textField } from "./forms.js";
 import { badge, button, link, toast } from "./widgets.js";
 
-export const DAY_MS = 86_400_000;
+const DAY_MS = 86_400_000;
+const LOG_MS_DEFAULT = 7 * DAY_MS;
 /** @type {Record<Api["Plugin"]["world"], string>} */
 export const KINDS = {
   unspecified: "plugin",
@@ -55,7 +56,8 @@ export function policyBadge({ settings, plugin_hash }) {
 export function rollbackButton(keyspace) {
   const former = keyspace.previous_policy.replace(/[0-9a-f]{64}/, shortHash);
   const confirm = () => {
-    const text = `${keyspace.name} returns to ${former} and the configuration that it had. Stored resolutions stay.`;
+    const logged = keyspace.settings?.conflict_log_ms ? " You can undo them in the conflict log." : "";
+    const text = `${keyspace.name} returns to ${former} and the configuration that it had. Stored resolutions stay.${logged}`;
     dialog("Roll back the policy", h("p", "", text), "Roll back", async () => {
       await api.rollBack(keyspace);
       toast(`Rolled ${keyspace.name} back.`);
@@ -88,7 +90,11 @@ async function copiesField(keyspace) {
  * @param {{plugin: Api["Plugin"], config?: string}} [attach] What to propose instead of the current policy.
  */
 export async function settingsDialog(keyspace, attach) {
-  const [{ plugins }, copies] = await Promise.all([api.plugins(), copiesField(keyspace)]);
+  const [{ plugins }, copies, pluginNow] = await Promise.all([
+    api.plugins(),
+    copiesField(keyspace),
+    keyspace?.plugin_hash ? api.plugin(keyspace.plugin_hash) : undefined,
+  ]);
   const now = keyspace?.settings;
   const policyNow = keyspace?.plugin_hash ? `${now?.policy.split(":")[0]}:${keyspace.plugin_hash}` : now?.policy;
   const all = plugins.map((it) => ({
@@ -114,7 +120,7 @@ export async function settingsDialog(keyspace, attach) {
     now?.plugin_config_hex ? "It is binary. Leave this empty to keep it." : "Optional.",
   );
   const logNow = now?.conflict_log_ms ?? 0;
-  const periods = [...new Set([0, DAY_MS, 7 * DAY_MS, 30 * DAY_MS, logNow])];
+  const periods = [...new Set([0, DAY_MS, LOG_MS_DEFAULT, 30 * DAY_MS, logNow])];
   const log = select(
     periods.map((ms) => [`${ms}`, ms ? `Keep for ${duration(ms)}` : "Off"]),
     `${logNow}`,
@@ -128,16 +134,17 @@ export async function settingsDialog(keyspace, attach) {
   const logField = field(
     "Conflict log",
     log,
-    "Keeps the inputs of each resolution for undo, until the key is deleted.",
+    "Keeps the inputs of each resolution for undo, unless the key is deleted. Turning it off deletes the log.",
   );
 
-  const mergeNow = now?.merge ?? "write";
+  // The form shows the node's defaults, and sends only what differs from them.
+  const mergeDefault = pluginNow?.world === "three_way" || now?.write_back_never ? now?.merge : "write";
   const merge = select(
     [
       ["write", "At write"],
       ["read", "At read"],
     ],
-    mergeNow,
+    mergeDefault,
     adapt,
   );
   const mergeField = field(
@@ -146,9 +153,9 @@ export async function settingsDialog(keyspace, attach) {
     "At write, each put is merged before it is stored. At read, they are stored as siblings.",
   );
   const startsMerging = () => !mergeField.hidden && merge.value === "write" && now?.merge !== "write";
-  const startsResolving = () => policyNow === "siblings" && policy.value.startsWith("resolver:");
-  const startsLog = () => !logField.hidden && (!keyspace || startsResolving() || startsMerging());
-  let isLogChosen = logNow > 0;
+  const startsResolving = () => policyNow === "siblings" && policy.value !== "siblings";
+  const logDefault = () => logNow || (!keyspace || startsResolving() || startsMerging() ? LOG_MS_DEFAULT : 0);
+  let isLogChosen = false;
   log.onchange = () => (isLogChosen = true);
 
   function adapt() {
@@ -159,7 +166,7 @@ export async function settingsDialog(keyspace, attach) {
     readField.hidden = writeField.hidden = r.disabled = w.disabled = isAtomic(policy.value);
     const plugin = plugins.find((it) => policyFor(it) === policy.value);
     mergeField.hidden = plugin?.world !== "three_way";
-    if (!isLogChosen) log.value = `${startsLog() ? 7 * DAY_MS : 0}`;
+    if (!isLogChosen) log.value = `${logDefault()}`;
     unlawful.view.hidden = policy.value === policyNow || plugin?.law_check?.outcome !== "failed";
   }
   adapt();
@@ -185,9 +192,8 @@ export async function settingsDialog(keyspace, attach) {
       const settings = {
         policy: changed(policy.value, policyNow),
         plugin_config: changed(config.view.hidden ? "" : config.get(), configNow),
-        merge: mergeField.hidden ? undefined : changed(merge.value, mergeNow),
-        // Such a change starts a log unless it is turned off explicitly.
-        conflict_log_ms: startsLog() ? Number(log.value) : changed(logField.hidden ? 0 : Number(log.value), logNow),
+        merge: mergeField.hidden ? undefined : changed(merge.value, mergeDefault),
+        conflict_log_ms: logField.hidden ? undefined : changed(Number(log.value), logDefault()),
         copies: copies.chosen(),
         n: changed(Number(n.value), now?.n ?? 0),
         r: r.disabled ? undefined : changed(Number(r.value), now?.r ?? 0),

@@ -48,6 +48,7 @@ function surprise({ policy, versions, answer }, isDelete) {
  * @type {(key: Key, write: Promise<Api["WriteReply"]>, done: string, isDelete?: boolean) => Promise<void>}
  */
 export async function finish(key, write, done, isDelete = false) {
+  const page = location.hash;
   const { merge, unvalidated, missed_read_quorum } = await write.catch((error) => {
     if (!isProblem(error, "changed")) throw error;
     reload();
@@ -65,6 +66,8 @@ export async function finish(key, write, done, isDelete = false) {
     (missed_read_quorum && "Applied without reading a quorum, so a removal may have left what others added.");
   if (warning) toast(warning, "warn");
   else toast(merge?.report ? "Saved, and merged with other edits." : done);
+  // The user may have moved on, and be typing elsewhere.
+  if (location.hash !== page) return;
   if (merge?.log_entry) go("resolution", { keyspace: key.keyspace, id: merge.log_entry });
   else go("key", key);
 }
