@@ -137,7 +137,6 @@ export async function settingsDialog(keyspace, attach) {
     "Keeps the inputs of each resolution for undo, unless the key is deleted. Turning it off deletes the log.",
   );
 
-  // The form shows the node's defaults, and sends only what differs from them.
   const mergeDefault = pluginNow?.world === "three_way" || now?.write_back_never ? now?.merge : "write";
   const merge = select(
     [
@@ -189,11 +188,13 @@ export async function settingsDialog(keyspace, attach) {
     body,
     attach ? "Attach" : keyspace ? "Save" : "Create",
     async () => {
+      const logMs = Number(log.value);
       const settings = {
         policy: changed(policy.value, policyNow),
         plugin_config: changed(config.view.hidden ? "" : config.get(), configNow),
         merge: mergeField.hidden ? undefined : changed(merge.value, mergeDefault),
-        conflict_log_ms: logField.hidden ? undefined : changed(Number(log.value), logDefault()),
+        // A cluster that is not finalized starts no log unless it is asked to.
+        conflict_log_ms: logField.hidden || (logMs === logNow && logMs === logDefault()) ? undefined : logMs,
         copies: copies.chosen(),
         n: changed(Number(n.value), now?.n ?? 0),
         r: r.disabled ? undefined : changed(Number(r.value), now?.r ?? 0),
