@@ -82,6 +82,19 @@ pub(crate) struct Plan {
     pub(crate) disks: Vec<u64>,
 }
 
+impl Plan {
+    /// Refuses a backup that would displace one that it does not replace, in a prune and as the one to restore.
+    pub(crate) fn check_follows(&self, previous: &Manifest) -> Result<(), Error> {
+        if is_same_cluster(&previous.disks, &self.disks) == Some(false) {
+            return Err(Error::OtherCluster(previous.id));
+        }
+        match self.unselected.iter().find(|name| previous.keyspace(name).is_some()) {
+            Some(name) => Err(Error::OtherSelection(name.clone())),
+            None => Ok(()),
+        }
+    }
+}
+
 /// What became of one keyspace of a plan. `None` means that it was dropped.
 pub(crate) type Read = Result<Option<SavedKeyspace>, Error>;
 
@@ -163,14 +176,8 @@ impl<S: Store> Repository<S> {
         if id > 1 {
             backup.previous = backup.unless_damaged(self.manifest(id - 1).await)?;
         }
-        // The new backup would displace those that it does not replace, in a prune and as the one to restore.
         if let Some(previous) = backup.previous.as_ref().filter(|_| !options.takes_over) {
-            if is_same_cluster(&previous.disks, &plan.disks) == Some(false) {
-                return Err(Error::OtherCluster(previous.id));
-            }
-            if let Some(name) = plan.unselected.iter().find(|name| previous.keyspace(name).is_some()) {
-                return Err(Error::OtherSelection(name.clone()));
-            }
+            plan.check_follows(previous)?;
         }
         Ok(backup)
     }

@@ -15,6 +15,9 @@ use crate::repository::{Repository, numbered};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// How long after the first part of a job another may begin. A part may then run for any time.
+const JOB_DAYS_MAX: u64 = 3;
+
 /// The plan that the first part of a job has stored.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct JobPlan {
@@ -83,12 +86,22 @@ impl<S: Store> Repository<S> {
         let CreateOptions { keyspaces, is_full, datacenter, takes_over, .. } = options;
         let agreed = fingerprint(&(job.part.count, keyspaces, is_full, datacenter, takes_over));
         let proposal = JobPlan { plan: self.plan(cluster, options).await?, options: agreed };
+        // A part that is refused must store no plan, which would take the job's name.
+        if proposal.plan.id > 1 && !options.takes_over {
+            match self.manifest(proposal.plan.id - 1).await {
+                Err(error) if error.is_damage() => {}
+                previous => proposal.plan.check_follows(&previous?)?,
+            }
+        }
         let stored = self.agree(&format!("{JOBS}/{}", fingerprint(&job.name)), proposal.clone()).await?;
         if !stored.agrees_with(&proposal) {
             return Err(Error::OtherJob(job.name.into()));
         }
         let id = stored.plan.id;
         if self.last_id().await? < id {
+            if proposal.plan.began_ms.saturating_sub(stored.plan.began_ms) > JOB_DAYS_MAX * 86_400_000 {
+                return Err(Error::JobTooOld(job.name.into(), JOB_DAYS_MAX));
+            }
             let outcome = self.save_part(cluster, options, job, &stored, on_damage).await;
             // Once the number is taken, pruning removes the reports, which explains an error or an awaited part.
             if matches!(outcome, Ok(Outcome::Finished(_))) || self.last_id().await? < id {

@@ -48,6 +48,9 @@ pub enum Error {
     /// The job of this name had committed the backup with this number before the part began.
     #[error("job {0} has already created backup {1}, so no new backup was created")]
     JobFinished(String, u64),
+    /// The unfinished job of this name began more than so many days before the part.
+    #[error("job {0} began more than {1} days ago, so its parts are too old to make a backup")]
+    JobTooOld(String, u64),
     /// A comparison was asked for before these parts had imported their keys.
     #[error("the parts {0:?} have not imported their keys yet")]
     NotImported(Vec<u32>),

@@ -40,6 +40,19 @@ fn another_cluster_is_refused_but_disks_may_be_replaced() {
 }
 
 #[test]
+fn a_namesake_in_another_cluster_replaces_no_keyspace() {
+    let fake = Fake::default();
+    for disks in [[1, 2], [2, 3], [3, 4]] {
+        fake.create(of(&disks)).unwrap();
+    }
+    fake.create(CreateOptions { takes_over: true, ..of(&[5]) }).unwrap();
+    fake.create(of(&[5])).unwrap();
+    assert_eq!(fake.remaining(), [3, 5]);
+    let retention = Retention { forgotten: vec!["source".into()], ..Default::default() };
+    assert_eq!(now(fake.repository().plan_prune(retention)).unwrap().removed, [3]);
+}
+
+#[test]
 fn a_selection_may_grow_and_lose_only_dropped_keyspaces() {
     let fake = Fake::with_orders();
     fake.create(only_source(&[1])).unwrap();

@@ -291,3 +291,29 @@ fn format_1_stays_until_finalized() {
         assert_eq!(manifest.indexes().next().is_none(), prefers_format_1);
     }
 }
+
+#[test]
+fn a_refused_part_does_not_take_the_name_of_the_job() {
+    let own = CreateOptions { disks: vec![1], ..Default::default() };
+    let other = CreateOptions { disks: vec![2], ..Default::default() };
+    for next in [own.clone(), CreateOptions { takes_over: true, ..other.clone() }] {
+        let fake = Fake::default();
+        now(fake.repository().create(&fake, &own)).unwrap();
+        let refused = now(fake.repository().create_part(&fake, &other, job("a", 0, 1), drop));
+        assert!(matches!(refused, Err(Error::OtherCluster(1))), "{refused:?}");
+        now(fake.repository().create_part(&fake, &next, job("a", 0, 1), drop)).unwrap();
+        assert_eq!(fake.backups(), [1, 2]);
+    }
+}
+
+#[test]
+fn an_old_job_is_not_finished() {
+    let fake = Fake::default();
+    fake.now_ms.set(0);
+    fake.part(job("a", 0, 3)).unwrap();
+    fake.now_ms.set(3 * 86_400_000);
+    fake.part(job("a", 1, 3)).unwrap();
+    fake.now_ms.set(3 * 86_400_000 + 1);
+    assert!(matches!(fake.part(job("a", 2, 3)), Err(Error::JobTooOld(..))));
+    assert!(fake.backups().is_empty());
+}

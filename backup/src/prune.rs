@@ -4,8 +4,8 @@
 //! commit markers are never deleted. It refers to objects of N, which is always kept, and to objects with
 //! higher numbers, which are left alone.
 //!
-//! The last backup that has a keyspace stays, unless a later one says that the keyspace was dropped. Absence proves
-//! nothing, because the later backups may be of a selection or of another cluster.
+//! Each cluster's last backup that has a keyspace stays, unless a later one of that cluster says that the keyspace
+//! was dropped. Absence proves nothing, because the later backups may be of a selection.
 //!
 //! The directories of segments are handled separately, so the paths of all blocks are never in memory together.
 
@@ -13,7 +13,7 @@ use crate::create_parts::JobPlan;
 use crate::error::Error;
 use crate::index::SEGMENTS_MAX;
 use crate::interfaces::Store;
-use crate::manifest::{Directory, Object, Run, objects};
+use crate::manifest::{Directory, Object, Run, is_same_cluster, objects};
 use crate::mutant::mutant;
 use crate::parts::{JOBS, LAYOUTS, META, PARTS, PINS, RESTORES};
 use crate::repository::{COMMITS, CONCURRENCY, Inventory, PRUNED, Repository, numbered, uploader};
@@ -85,8 +85,9 @@ impl<S: Store> Repository<S> {
         let (mut needed, mut newest_indexes) = (BTreeSet::new(), BTreeSet::new());
         let mut indexes: BTreeMap<Option<Directory>, Indexes> = BTreeMap::new();
         let mut is_retained = true;
-        // The keyspaces for which no earlier backup has to stay.
-        let (mut settled, mut last_copies) = (BTreeSet::from_iter(retention.forgotten), BTreeMap::new());
+        // For each keyspace, the disks of the later backups that have it or found it dropped.
+        let mut settled: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+        let mut last_copies = BTreeMap::new();
         for id in ids.into_iter().rev() {
             if is_retained && kept.len() >= retention.count.max(1) {
                 is_retained = retention.since_ms.is_some()
@@ -101,9 +102,20 @@ impl<S: Store> Repository<S> {
                 }
                 opened => opened?,
             };
-            let names = manifest.keyspaces.iter().map(|saved| saved.keyspace.name.clone());
-            let last_of = Vec::from_iter(names.filter(|name| settled.insert(name.clone())));
-            settled.extend(manifest.dropped.iter().cloned());
+            let names = Vec::from_iter(manifest.keyspaces.iter().map(|saved| saved.keyspace.name.clone()));
+            let mut last_of = names.clone();
+            last_of.retain(|name| {
+                !retention.forgotten.contains(name)
+                    && settled
+                        .get(name)
+                        .is_none_or(|disks| is_same_cluster(disks, &manifest.disks) == Some(false))
+            });
+            for name in names.iter().chain(&manifest.dropped) {
+                let disks = settled.entry(name.clone()).or_default();
+                disks.extend(&manifest.disks);
+                disks.sort_unstable();
+                disks.dedup();
+            }
             if !is_retained {
                 if !last_of.is_empty() {
                     last_copies.insert(id, last_of);

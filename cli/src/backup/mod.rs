@@ -43,7 +43,7 @@ enum Action {
     List(LocationArgs),
     /// Read a backup completely and check it, without a cluster.
     Verify(VerifyArgs),
-    /// Remove old backups. The newest always stays, as does the last one of a keyspace that was not dropped.
+    /// Remove old backups. The newest always stays, as does each cluster's last one of a keyspace that was not dropped.
     Prune(PruneArgs),
     /// Create keyspaces from a backup. Repeat the command to resume after an interruption.
     Restore(restore::RestoreArgs),
@@ -220,7 +220,7 @@ async fn prune(args: PruneArgs, output: Output) -> Result<Exit> {
     for (id, names) in &plan.last_copies {
         let names = names.join(",");
         output.warn(format_args!(
-            "note: backup {id} stays, because it is the last one of {names}; --forget {names} gives that up"
+            "note: backup {id} stays, because it is its cluster's last one of {names}; --forget {names} gives that up"
         ));
     }
     let verb = if args.dry_run { "would remove" } else { "removed" };

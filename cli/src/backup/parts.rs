@@ -2,6 +2,7 @@
 
 use super::nodes::Nodes;
 use super::report::{self, counted, if_nodes_are_down, with_progress};
+use super::restore::RestoreArgs;
 use super::salvage::Losses;
 use super::store::Objects;
 use crate::failure::{Exit, Failure};
@@ -41,24 +42,23 @@ pub(super) fn job_json(job: Job<'_>) -> Value {
     json!({ "name": job.name, "part": job.part.index, "parts": job.part.count })
 }
 
-/// Runs one part's import or comparison for each keyspace.
+/// Runs one part's import or comparison for each keyspace. `failures` has the keyspaces that the backup lacks.
 pub(super) async fn restore(
     repository: &Repository<Objects>,
     nodes: &Nodes,
     plan: &[Restore<'_>],
     job: Job<'_>,
-    compares: bool,
-    salvages: bool,
+    args: &RestoreArgs,
+    mut failures: Vec<(String, anyhow::Error)>,
     output: Output,
 ) -> Result<Exit> {
     let (mut lines, mut keyspaces) = (Vec::new(), Vec::new());
-    let mut failures: Vec<(String, anyhow::Error)> = Vec::new();
     for restore in plan {
         let (name, losses) = (restore.name, RefCell::new(Losses::default()));
         let on_loss = |loss: Loss| losses.borrow_mut().add(name, loss, output);
-        let salvage: Salvage = if salvages { Some(&on_loss) } else { None };
+        let salvage: Salvage = if args.salvage { Some(&on_loss) } else { None };
         let work = async {
-            match compares {
+            match args.compare {
                 true => repository.compare_part(nodes, restore, job, salvage).await,
                 false => repository.import_part(nodes, restore, job, salvage).await,
             }

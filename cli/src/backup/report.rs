@@ -183,6 +183,7 @@ pub(super) fn explain(error: anyhow::Error) -> anyhow::Error {
         Some(Error::JobFinished(..)) => {
             ("already_exists", "choose a new --job; if this only repeats a part, pass --if-absent")
         }
+        Some(Error::JobTooOld(..)) => ("backup_job_differs", "run all parts again with a new --job"),
         Some(Error::OtherJob(_)) => {
             ("backup_job_differs", "give all parts the same options, or choose a new --job")
         }

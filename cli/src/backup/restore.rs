@@ -41,9 +41,10 @@ pub(super) struct RestoreArgs {
     /// Choose the datacenters and their numbers of replicas, such as eu=3,us=2 [default: as they were].
     #[arg(long, value_name = "DC=N", conflicts_with = "n", value_parser = args::per_datacenter)]
     copies: Option<PerDatacenter>,
-    /// Go on if the backup is damaged: restore the other keys, list what is lost, and exit with 1.
+    /// Go on if the backup is damaged or lacks a keyspace: restore the other keys, list what is lost, and exit
+    /// with 1.
     #[arg(long)]
-    salvage: bool,
+    pub(super) salvage: bool,
     /// Postpone the expiry of every value that has one by this long, such as 7d.
     #[arg(long, value_name = "TIME", value_parser = args::duration)]
     extend_ttl: Option<Duration>,
@@ -59,7 +60,7 @@ pub(super) struct RestoreArgs {
     parts: JobArgs,
     /// Run the second round of a restore in parts, once all parts are imported. The last part opens the keyspaces.
     #[arg(long, requires = "part", help_heading = "Work in parts")]
-    compare: bool,
+    pub(super) compare: bool,
     #[command(flatten)]
     rate: Rate,
 }
@@ -69,10 +70,14 @@ impl RestoreArgs {
         for name in &self.keyspace {
             report::find_keyspace(manifest, name)?;
         }
-        if let Some(name) = report::lacking(manifest).next().filter(|_| self.keyspace.is_empty()) {
-            let what = format!("backup {} lacks keyspace {name}, which it failed to read", manifest.id);
-            let hint = "name the others with --keyspace, or choose another backup with --id";
-            return Err(Failure::new("restore_incomplete", what, hint));
+        if let Some(name) =
+            report::lacking(manifest).next().filter(|_| self.keyspace.is_empty() && !self.salvage)
+        {
+            return Err(lacks(
+                manifest,
+                name,
+                "restore the others with --salvage, or choose another backup with --id",
+            ));
         }
         let mut selected = Vec::from_iter(&manifest.keyspaces);
         selected.retain(|saved| self.keyspace.is_empty() || self.keyspace.contains(&saved.keyspace.name));
@@ -119,6 +124,11 @@ impl RestoreArgs {
         }
         hint
     }
+}
+
+fn lacks(manifest: &Manifest, name: &str, hint: &'static str) -> Failure {
+    let what = format!("backup {} lacks keyspace {name}, which it failed to read", manifest.id);
+    Failure::new("restore_incomplete", what, hint)
 }
 
 /// Refuses names that are taken, before anything is changed. Keyspaces that an interrupted run of this
@@ -178,11 +188,19 @@ pub(super) async fn run(args: RestoreArgs, global: &Global, output: Output) -> R
     }
     check_names(&nodes, &plan, job).await?;
     args.protection.check(&repository, &manifest, &client.admin()).await?;
+    let mut failures: Vec<(String, anyhow::Error)> = Vec::new();
+    // A part of the first round must be able to succeed.
+    if args.keyspace.is_empty() && (job.is_none() || args.compare) {
+        for name in report::lacking(&manifest) {
+            let failure = lacks(&manifest, name, "restore it from another backup with --id and --keyspace");
+            failures.push((name.clone(), failure.into()));
+        }
+    }
     if let Some(job) = job {
-        return parts::restore(&repository, &nodes, &plan, job, args.compare, args.salvage, output).await;
+        return parts::restore(&repository, &nodes, &plan, job, &args, failures, output).await;
     }
 
-    let (mut keyspaces, mut failures) = (Vec::new(), Vec::new());
+    let mut keyspaces = Vec::new();
     for restore in &plan {
         let (name, losses) = (restore.name, RefCell::new(Losses::default()));
         let on_loss = |loss: Loss| losses.borrow_mut().add(name, loss, output);

@@ -142,6 +142,9 @@ async fn one_keyspace_does_not_stop_the_others() {
     assert_eq!((&created["keys"], &created["failed"]), (&json!(1), &json!(["carts"])));
     site.fails("backup restore saved --as copy --majority", "restore_incomplete", "lacks keyspace carts")
         .await;
+    let salvage = "backup restore saved --as rest --majority --salvage";
+    site.fails(salvage, "restore_incomplete", "lacks keyspace carts").await;
+    assert_eq!(values(&site.client.keyspace("rest"), "ada").await, [b"tea"]);
     site.run("backup restore saved --keyspace orders --as copy --majority").await;
     assert_eq!(values(&site.client.keyspace("copy"), "ada").await, [b"tea"]);
 }
