@@ -14,7 +14,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use futures::future::try_join_all;
-use merganser_client::{Bare, Entry, Error, Level, Page, Resolution, Scan, add_counts, proto::Counts};
+use merganser_client::{Bare, Entry, Error, Level, Page, Scan, add_counts, proto::Counts};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -273,11 +273,12 @@ pub(crate) fn item_json(entry: &Entry) -> Value {
 
 pub(crate) fn entry_line(entry: &Entry) -> String {
     let held = match entry.value() {
-        // A replicated type has a value even if that lacks operands.
-        Ok(_) if matches!(entry.resolution(), Resolution::Unresolved { .. }) => "(unresolved)".to_owned(),
         Ok(Some(value)) => shown(value),
         Ok(None) => "(nothing)".to_owned(),
-        Err(_) if entry.siblings().len() == 1 => "(unresolved)".to_owned(),
+        // A replicated type lists the operands that its value lacks, but the answer to a query does not.
+        Err(_) if entry.siblings().len() == 1 || entry.siblings().iter().any(|it| !it.apart.is_empty()) => {
+            "(unresolved)".to_owned()
+        }
         Err(_) => format!("({} siblings)", entry.siblings().len()),
     };
     format!("{}\t{held}", key::shown(entry.key()))

@@ -22,7 +22,7 @@ use crate::{
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use merganser_client::{Entry, Error, Expiry, Keyspace, Resolution, State};
+use merganser_client::{Entry, Error, Expiry, Keyspace, State};
 use serde_json::json;
 use std::{cell::RefCell, fs::File, path::Path, time::Instant};
 
@@ -190,10 +190,6 @@ async fn export_key(
     let path = paths::path(key);
     let Some(path) = path.strip_prefix(args.prefix.as_bytes()) else { return Ok(Outcome::LeftOut) };
     let entry = keys.get(key).await?;
-    // A lattice has a value even if that lacks operands.
-    if let Resolution::Unresolved { reason } = entry.resolution() {
-        return Err(Error::Unresolved { reason: reason.clone() }.into());
-    }
     if stored.is_none() && entry.state() != State::Found {
         return Ok(Outcome::LeftOut);
     }

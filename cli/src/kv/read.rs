@@ -96,10 +96,13 @@ pub(crate) async fn get(args: GetArgs, global: &Global, output: Output) -> Resul
         (_, true) => output.result(|| describe(entry.siblings()), || Value::Null)?,
         (Err(error), false) => {
             output.note(format!("merganser: {}\n{}", error.what(), describe(entry.siblings())));
-            output.note(
+            output.note(if entry.siblings().iter().any(|sibling| !sibling.apart.is_empty()) {
+                "  next: to remove a quarantined operand, save its context with --siblings --pick NUMBER \
+                 --context-file FILE, then `del` with that file; one that awaits validation needs nothing"
+            } else {
                 "  next: inspect the siblings with --siblings --pick, then put one value with \
-                 --context-file",
-            );
+                 --context-file"
+            });
         }
         (Ok(None), false) => output.note("not found"),
     }

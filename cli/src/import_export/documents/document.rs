@@ -29,6 +29,18 @@ pub(super) fn with_keys(mut text: String, key: &[u8], names: [Option<&str>; 2]) 
     Ok(text)
 }
 
+/// Returns the name, with underscores after it if one of the documents has such a field.
+pub(super) fn unused_name(name: &str, documents: &[&str]) -> String {
+    let mut name = name.to_owned();
+    while documents.iter().any(|text| {
+        Object::parse(&as_object(text))
+            .is_ok_and(|object| object.fields.iter().any(|(other, _)| *other == name))
+    }) {
+        name.push('_');
+    }
+    name
+}
+
 /// Returns the name and the value of the field for a key or sort key.
 pub(super) fn key_field(name: &str, part: &[u8]) -> (String, String) {
     match encode(part).0 {
@@ -65,7 +77,8 @@ fn with_field(text: &str, name: &str, value: &str) -> Result<String> {
             return Ok(text.to_string());
         }
         let what = format!("the document already has a field `{name}`, with another value");
-        let hint = "choose another name for --key-field or --sort-key-field";
+        let hint =
+            "give the key an unused name with --key-field NAME, or the sort key with --sort-key-field NAME";
         return Err(Failure::new("field_exists", what, hint).into());
     }
     let comma = if object.fields.is_empty() { "" } else { "," };

@@ -128,3 +128,9 @@ fn keys_are_added_unless_one_field_holds_them_all() {
     assert_eq!(table(&[(b"007", "7")], false), "_key,value 007,7 ");
     assert_eq!(table(&[(b"a", r#"{"_key":"x"}"#), (b"\xff", "{}")], false), "_key_,_key_hex,_key a,,x ,ff, ");
 }
+
+#[test]
+fn a_line_gets_its_key_under_an_unused_name() {
+    assert_eq!(document::unused_name("_key", &["7", r#"{"a":{"_key":1}}"#]), "_key");
+    assert_eq!(document::unused_name("_key", &[r#"{"_key_":1}"#, r#"{"_key":"x"}"#]), "_key__");
+}

@@ -19,7 +19,7 @@ use crate::{args::Global, connect::reader, failure::Exit, output::Output};
 use anyhow::Result;
 use bytes::Bytes;
 use keys::KeyFields;
-use merganser_client::{Entry, Error, Resolution};
+use merganser_client::{Entry, Error};
 use serde_json::json;
 use table::Table;
 
@@ -42,6 +42,8 @@ pub(super) async fn run(
     }
 
     let mut fields = KeyFields::new(&args.documents);
+    // The names under which NDJSON gets the key and the sort key. The first page that needs one chooses it.
+    let mut names: [Option<String>; 2] = [None, None];
     while let Some(page) = export.next_page().await? {
         // A line cannot be taken back, so a whole page is seen before its first is written.
         let mut documents = Vec::new();
@@ -55,10 +57,16 @@ pub(super) async fn run(
                 Err(error) => export.fail(item, &error),
             }
         }
+        for (name, missing) in names.iter_mut().zip(fields.missing()) {
+            if name.is_none() {
+                let texts = Vec::from_iter(documents.iter().map(|(_, _, document)| document.as_str()));
+                *name = missing.map(|missing| document::unused_name(missing, &texts));
+            }
+        }
         for (item, key, document) in documents {
             let converted = match &mut table {
                 Some(table) => table.row(&document).map(|row| table.push(&key, &row)),
-                None => document::with_keys(document, &key, fields.missing())
+                None => document::with_keys(document, &key, [names[0].as_deref(), names[1].as_deref()])
                     .map(|line| export.target.write_bytes(format!("{line}\n").as_bytes())),
             };
             match converted {
@@ -91,10 +99,6 @@ pub(super) async fn run(
 /// Returns the key and its document, or `None` if the key reads as deleted.
 fn document_of(item: &Result<Entry, Error>, args: &DocumentArgs) -> Result<Option<(Bytes, String)>> {
     let entry = item.as_ref().map_err(Error::clone)?;
-    // A lattice has a value even if that lacks operands. For a query, only the resolution names them.
-    if let Resolution::Unresolved { reason } = entry.resolution() {
-        return Err(Error::Unresolved { reason: reason.clone() }.into());
-    }
     let Some(value) = entry.value()? else { return Ok(None) };
     Ok(Some((Bytes::copy_from_slice(entry.key()), document::new(entry.key(), value, args)?)))
 }

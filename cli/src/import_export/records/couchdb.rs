@@ -63,10 +63,10 @@ pub(super) fn record(
     let earlier = earlier.as_ref().map(|winner| winner.split_at(RANK_BYTES));
     if document.get("_deleted")? == Some("true") {
         match earlier {
-            Some((earlier, _)) if descends_from(&document, earlier)? => {
+            Some((earlier, _)) if may_descend_from(&document, earlier)? => {
                 note(
                     Warning,
-                    "a later revision deletes a document that the input holds, which is stored nevertheless",
+                    "a later revision may delete a document that the input holds, which is stored nevertheless",
                 );
             }
             _ => note(Info, DELETED),
@@ -75,7 +75,10 @@ pub(super) fn record(
     }
     let rank = rank_of(&document)?;
     let order = rank.zip(earlier).map(|(rank, (earlier, _))| rank[..].cmp(earlier));
-    if document.has("_conflicts") || order.is_some_and(|order| order.is_ne()) {
+    if document.get("_conflicts")?.is_some_and(|conflicts| conflicts != "[]") {
+        note(Warning, "a document has conflicting revisions in `_conflicts`, whose edits are not stored");
+    }
+    if order.is_some_and(|order| order.is_ne()) {
         note(Info, CONFLICT);
     }
     if order.is_some_and(|order| order.is_lt()) {
@@ -119,8 +122,11 @@ fn rank(number: u64, hash: &str) -> Rank {
     rank
 }
 
-/// Returns whether the history in `_revisions` has this revision.
-fn descends_from(document: &Object, earlier: &[u8]) -> Result<bool> {
+/// Returns whether the history in `_revisions` has this revision. Without a history, any higher number may follow it.
+fn may_descend_from(document: &Object, earlier: &[u8]) -> Result<bool> {
+    if !document.has("_revisions") {
+        return Ok(rank_of(document)?.is_none_or(|rank| rank[..8] > earlier[..8]));
+    }
     let start = document.find("_revisions.start")?.and_then(|start| start.parse::<u64>().ok()).unwrap_or(0);
     let hashes = json::elements(document.find("_revisions.ids")?.unwrap_or("[]"))?;
     Ok((1..=start).rev().zip(hashes).any(|(number, hash)| rank(number, hash.trim_matches('"')) == earlier))

@@ -29,7 +29,8 @@ const DYNAMODB_AGE_MS_MAX: u64 = (5 * 365 + 1) * 86_400_000;
 const MISSING: &str = "a record lacks the field of --expires, and never expires";
 const DYNAMODB_IGNORES: &str = "DynamoDB expires only by a top-level number of Unix seconds, at most five years ago, so an item \
     is stored without expiry";
-const MONGODB_IGNORES: &str = "MongoDB expires only by a date, so a document is stored without expiry";
+const MONGODB_IGNORES: &str = "MongoDB expires only by a date, so a document is stored without expiry; \
+    --format json --key _id reads numbers and strings as times too";
 
 /// Returns the time of expiry in Unix milliseconds, or `None` for never.
 pub(super) fn of(document: &Object, name: &str, args: &RecordArgs, note: Note) -> Result<Option<u64>> {

@@ -85,6 +85,11 @@ fn couchdb_revisions() {
     };
     check(live("2-aa") + &deleted("bb"), flags, &["n = 2-aa", "note: line 1: a deleted…"]);
     check(live("2-aa") + &deleted("aa"), flags, &["n = 2-aa", "warning: line 1: a later revision…"]);
+    let bare = |revision: &str| format!(r#"{{"_id":"n","_rev":"{revision}","_deleted":true}}"#);
+    check(live("2-aa") + &bare("3-bb"), flags, &["n = 2-aa", "warning: line 1: a later revision…"]);
+    check(live("2-aa") + &bare("2-bb"), flags, &["n = 2-aa", "note: line 1: a deleted…"]);
+    let conflicted = r#"{"_id":"n","_rev":"2-bb","_conflicts":["2-aa"]}"#;
+    check(conflicted, flags, &["n = 2-bb", "warning: line 1: a document has conflicting…"]);
     let by_revision = format!("{flags} --key _rev");
     check(
         live("1-a") + &live("2-b"),
@@ -99,6 +104,13 @@ fn mongodb_expiry() {
     let document = |at: &str| format!(r#"{{"_id":"a","at":{at}}}"#);
     for at in [r#""2020-01-01T00:00:00Z""#, "1600000000", r#"{"$numberLong":"1600000000000"}"#, "[1]"] {
         check(document(at), flags, &["a = a", "warning: line 1: MongoDB…"]);
+    }
+    for at in [r#""2030-01-31T12:00:00Z""#, "1896091200", r#"{"$numberLong":"1896091200000"}"#] {
+        check(
+            document(at),
+            "--format json --key _id --value _id --expires at",
+            &["a = a until 1896091200000"],
+        );
     }
     let dates = r#"[{"$date":"2030-01-31T12:00:00Z"},1,{"$date":{"$numberLong":"5000"}}]"#;
     check(document(dates), flags, &["a = a until 6000"]);
