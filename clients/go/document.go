@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"reflect"
 
 	pb "merganser.example/merganser/merganserv1"
 )
@@ -104,7 +105,7 @@ func rewrite[T any](stored [][]byte, change func([]T) (T, error)) ([]byte, error
 	for _, source := range sources {
 		restored = source.restore(restored)
 	}
-	if err := checkMoves(sources, source{stored: restored, known: edited}); err != nil {
+	if err := checkMoves(reflect.TypeFor[T](), sources, source{stored: restored, known: edited}); err != nil {
 		return nil, err
 	}
 	return numbers.restore(restored), nil

@@ -70,6 +70,7 @@ func TestAMoveLosesNoUnknownField(t *testing.T) {
 		{`{"Todo":[{"n":1,"x":"a"}]}`, moveAndEdit, ""},
 		{`{"Columns":[[{"id":1,"n":1,"x":"a"}],[]]}`, func(b *board) { b.Columns[0], b.Columns[1] = nil, append(b.Columns[0], card{ID: 2}) }, ""},
 		{`{"A":{"id":1,"x":"a"},"B":{"id":2,"x":"b"}}`, func(b *board) { b.A, b.B = b.B, b.A }, ""},
+		{`{"Todo":[{"id":1,"done":false}]}`, move, `{"Todo":null,"Done":[{"id":1,"n":0}]}`},
 		{`{"Todo":[{"id":1,"n":1}],"x":1}`, move, `{"Todo":null,"x":1,"Done":[{"id":1,"n":1}]}`},
 		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, func(b *board) { b.Todo, b.Done = nil, []card{{ID: 2}} }, `{"Todo":null,"Done":[{"id":2,"n":0}]}`},
 		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, func(b *board) { b.Done = b.Todo }, `{"Todo":[{"id":1,"n":1,"x":"a"}],"Done":[{"id":1,"n":1}]}`},
@@ -83,6 +84,41 @@ func TestAMoveLosesNoUnknownField(t *testing.T) {
 		})
 		if string(got) != row.want || errors.Is(err, ErrInvalidValue) != (row.want == "") {
 			t.Errorf("%s became %s (%v), want %s", row.stored, got, err, row.want)
+		}
+	}
+}
+
+func TestAnOmittedFieldDoesNotPreventAMove(t *testing.T) {
+	type labels struct {
+		Tags []string `json:"tags,omitempty"`
+	}
+	type card struct {
+		labels
+		ID     int  `json:"id"`
+		Done   bool `json:"done,omitempty"`
+		Points int  `json:",omitzero"`
+		Size   struct {
+			Width int
+		} `json:"size,omitzero"`
+		Secret bool `json:"-"`
+		hidden bool
+	}
+	type board map[string][]*card
+	for members, isRefused := range map[string]bool{
+		`"done":false`:             false,
+		`"tags":[ ],"points":0`:    false,
+		`"tags":null,"size":{}`:    false,
+		`"done":false,"x":false`:   true,
+		`"size":{"Width":0,"x":1}`: true,
+		`"Secret":false`:           true,
+		`"hidden":false`:           true,
+	} {
+		stored := `{"Todo":[{"id":1,` + members + `}]}`
+		got, err := rewrite([][]byte{[]byte(stored)}, func(boards []board) (board, error) {
+			return board{"Done": boards[0]["Todo"]}, nil
+		})
+		if errors.Is(err, ErrInvalidValue) != isRefused || !isRefused && string(got) != `{"Done":[{"id":1}]}` {
+			t.Errorf("%s became %s (%v)", stored, got, err)
 		}
 	}
 }

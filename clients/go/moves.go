@@ -6,6 +6,7 @@ package merganser
 import (
 	"bytes"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,17 +17,17 @@ type placedObject struct {
 	path    string // without array indexes
 	key     string // its identity, or else its known text
 	known   jsonObject
-	unknown map[string]string // the stored members that known lacks
+	unknown map[string]string // the stored members that the caller's type lacks
 }
 
-// objects appends all objects that the caller's type knows.
-func (s source) objects(path string, found []placedObject) []placedObject {
+// objects appends all objects that the caller's type knows. goType is the type of this part, or nil if unknown.
+func (s source) objects(goType reflect.Type, path string, found []placedObject) []placedObject {
 	switch {
 	case len(s.stored) == 0 || len(s.known) == 0 || s.stored[0] != s.known[0]:
 	case s.known[0] == '[':
 		if stored, known := parseArray(s.stored), parseArray(s.known); len(stored) == len(known) {
 			for i := range known {
-				found = source{stored: stored[i], known: known[i]}.objects(path+"/*", found)
+				found = source{stored: stored[i], known: known[i]}.objects(elementType(goType), path+"/*", found)
 			}
 		}
 	case s.known[0] == '{':
@@ -36,10 +37,11 @@ func (s source) objects(path string, found []placedObject) []placedObject {
 			object.key = string(s.known)
 		}
 		for _, name := range stored.names {
-			if field := fieldOf(name, stored, object.known); object.known.values[field] == nil {
+			if field := fieldOf(name, stored, object.known); object.known.values[field] != nil {
+				member := source{stored: stored.values[name], known: object.known.values[field]}
+				found = member.objects(memberType(goType, field), path+"/"+field, found)
+			} else if !isOmitted(goType, name, stored.values[name]) {
 				object.unknown[name] = string(stored.values[name])
-			} else {
-				found = source{stored: stored.values[name], known: object.known.values[field]}.objects(path+"/"+field, found)
 			}
 		}
 		found = append(found, object)
@@ -48,17 +50,17 @@ func (s source) objects(path string, found []placedObject) []placedObject {
 }
 
 // checkMoves fails if an object of the sources is in result without its unknown fields.
-func checkMoves(sources []source, result source) error {
+func checkMoves(document reflect.Type, sources []source, result source) error {
 	var before []placedObject
 	for _, source := range sources {
 		if !bytes.Equal(source.stored, source.known) {
-			before = source.objects("", before)
+			before = source.objects(document, "", before)
 		}
 	}
 	if !slices.ContainsFunc(before, func(object placedObject) bool { return len(object.unknown) > 0 }) {
 		return nil
 	}
-	after := result.objects("", nil)
+	after := result.objects(document, "", nil)
 	gone, arrived := without(before, after), without(after, before)
 	byKey, byShape, kept := map[string]placedObject{}, map[string]map[string]bool{}, map[string]bool{}
 	for _, object := range arrived {
