@@ -359,15 +359,18 @@ test("an edit that leaves a conflict, and a delete that leaves a value, say so",
   await sees("The key still has a value", page.locator(".toast.warn"));
 });
 
-test("a replicated type's value is marked if it lacks writes", async () => {
+test("a replicated type that lacks writes shows the reason instead of a value", async () => {
   await send("POST", "hits/keys/partial/apply", "+1");
-  const headers = { "content-type": "text/plain", "merganser-unresolved": "true" };
-  await page.route(/\/query/, (route) => route.fulfill({ headers, body: "1" }));
+  const detail = "the key is unresolved: an operand is quarantined";
+  const json = { status: 409, problem: "unresolved", effect: "none", detail };
+  const query = new RegExp(`/${Buffer.from("partial").toString("hex")}/query`);
+  await page.route(query, (route) => route.fulfill({ status: 409, json }));
   await showKey("hits", "partial");
-  await sees("This value is incomplete", card("Value"));
+  await sees(detail, card("Value"));
   await follow("hits");
-  await sees("incomplete", card("Keys"));
-  await page.unroute(/\/query/);
+  await card("Keys").getByTitle(detail).waitFor();
+  await page.unroute(query);
+  assertClean(409);
 });
 
 test("during a partition, writes keep their conditions and expiries", async (t) => {

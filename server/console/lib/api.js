@@ -128,10 +128,9 @@ export const apply = (key, attempts, body, isOneSided) =>
     "POST",
     ...at(key, "/apply", { body, query: isOneSided ? { write: "one" } : { require_read_quorum: true } }),
   );
-/** `isPartial` says that it lacks writes that the plugin has not merged. @typedef {Value & {isPartial: boolean}} Answer */
 /**
  * Returns a key's value as its plugin presents it. A plugin whose whole value is binary may offer the query `?json`.
- * @type {(key: Key, read?: string) => Promise<Answer>}
+ * @type {(key: Key, read?: string) => Promise<Value>}
  */
 export async function query(key, read = quorum(key.keyspace)) {
   const whole = await answer(key, read, "");
@@ -139,14 +138,11 @@ export async function query(key, read = quorum(key.keyspace)) {
   if (whole.value !== undefined && !whole.value.includes("\0")) return whole;
   return answer(key, read, "?json").catch(() => whole);
 }
-/** @type {(key: Key, read: string | undefined, path: string) => Promise<Answer>} */
+/** @type {(key: Key, read: string | undefined, path: string) => Promise<Value>} */
 async function answer(key, read, path) {
   const response = await send("GET", ...at(key, "/query", { query: { read, path } }));
   const isText = response.headers.get("content-type")?.startsWith("text/");
-  const value = isText
-    ? { value: await response.text() }
-    : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) };
-  return { ...value, isPartial: response.headers.has("merganser-unresolved") };
+  return isText ? { value: await response.text() } : { value_hex: toHex(new Uint8Array(await response.arrayBuffer())) };
 }
 /** @type {(key: Key, signal: AbortSignal) => Promise<Response>} */
 export const watch = (key, signal) =>

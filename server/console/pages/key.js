@@ -20,7 +20,6 @@ import {
   link,
   messageOf,
   muted,
-  notice,
   row,
   table,
   toast,
@@ -153,13 +152,6 @@ const silent = ({ replicas }) =>
     .sort()
     .join(", ");
 
-/** @param {import("../lib/api.js").Answer} answer */
-const answerView = (answer) => [
-  answer.isPartial &&
-    notice("warn", "This value is incomplete, because the plugin has not merged all writes of the key."),
-  valueView(answer),
-];
-
 /** @type {(key: Key, state: Awaited<ReturnType<typeof stateOf>>, takesOperations: boolean, settings?: Api["KeyspaceSettings"]) => Promise<Child>} */
 async function contents(key, state, takesOperations, settings) {
   const { versions, context, revision, failed } = state;
@@ -168,8 +160,7 @@ async function contents(key, state, takesOperations, settings) {
     return card("Value", null, empty("No reachable replica has this key", `It may exist on ${silent(state)}.`));
   if (!versions.some((it) => it.content))
     return card("Value", null, empty(versions.length ? ANSWERS.deleted : ANSWERS.not_found, "Readers get no value."));
-  if (takesOperations)
-    return card("Value", "as the plugin presents it", await api.query(key).then(answerView, failure));
+  if (takesOperations) return card("Value", "as the plugin presents it", await api.query(key).then(valueView, failure));
   const [only] = versions;
   if (versions.length === 1 && only.content) {
     const footer = h(

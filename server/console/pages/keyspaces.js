@@ -18,7 +18,7 @@ import {
   settingsDialog,
 } from "../ui/policy.js";
 import { search } from "../ui/search.js";
-import { answerPreview, preview } from "../ui/value.js";
+import { preview } from "../ui/value.js";
 import {
   badge,
   button,
@@ -151,7 +151,7 @@ async function keys(keyspace, params, signal) {
   const lazy = lazyCells(signal);
   // The stored state of a counter or set means nothing to a reader, so its plugin is asked for each key.
   const queried = (await isReplicatedType(keyspace))
-    ? (/** @type {Key} */ key) => lazy(async () => answerPreview(await api.query(key, read)))
+    ? (/** @type {Key} */ key) => lazy(async () => preview(await api.query(key, read)))
     : undefined;
   const isExact = find && match === "exact";
   if (!isExact && (find || prefix)) return search(name, params, signal, queried);

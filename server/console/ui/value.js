@@ -4,7 +4,7 @@ import { sizeOf, visible } from "../lib/bytes.js";
 import { diff } from "../lib/diff.js";
 import { h } from "../lib/dom.js";
 import { count, size } from "../lib/format.js";
-import { badge, muted, row } from "./widgets.js";
+import { muted } from "./widgets.js";
 /** @import { Value } from "../lib/bytes.js" */
 /** @import { Line } from "../lib/diff.js" */
 
@@ -25,9 +25,6 @@ export function preview({ value, value_hex }) {
   const text = value_hex ? `0x${value_hex}` : value?.slice(0, 1000).replace(/\s+/g, " ");
   return text ? h("code", "preview", clipped(text, 120)) : muted("empty");
 }
-
-/** Shows the beginning of a replicated type's value. @param {import("../lib/api.js").Answer} answer */
-export const answerPreview = (answer) => row(preview(answer), answer.isPartial && badge("incomplete", "warn"));
 
 /** @param {Line[]} lines */
 export function linesView(lines) {
