@@ -218,7 +218,8 @@ function idsOf({ exists, heads }: Status): number[] {
 }
 
 /** Explains why a read lacks a change that was written. A merge that is still pending is no refusal. */
-export function whyAbsent({ isPending }: Status): Error {
+export function whyAbsent({ unresolved, isPending }: Status): Error {
   if (isPending) return new Unresolved("the cluster has not merged a change yet");
-  return new InvalidValue("the cluster has quarantined a change; the query `?problems` says why");
+  // Queries fail while a put is quarantined, but then the read has the reason.
+  return new InvalidValue(`the cluster has quarantined a change: ${unresolved ?? "the query `?problems` says why"}`);
 }
