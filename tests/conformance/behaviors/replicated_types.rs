@@ -128,5 +128,7 @@ pub(super) async fn quarantined_operand(cell: &mut Cell<'_>) -> Result<()> {
     .await?;
     cell.driver.ok(key.get()).await?;
     same!(cell.driver.code(key.op("value", json!({}))).await?, "unresolved");
+    let answering = key.with(json!({"query": ""}));
+    same!(cell.driver.code(answering.apply(r#"{"add":"rye"}"#)).await?, "unresolved");
     Ok(())
 }

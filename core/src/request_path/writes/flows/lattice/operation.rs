@@ -16,7 +16,7 @@ use crate::base::id::{Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::cluster::metadata::MetadataService;
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginOperation, World};
-use crate::model::request::{MERGED_BYTES_MAX, Problem};
+use crate::model::request::{MERGED_BYTES_MAX, Problem, UnresolvedCause};
 use crate::model::target::Target;
 use crate::model::version::expiry::later_expiry;
 use crate::model::version::{
@@ -47,7 +47,12 @@ impl Lattice {
         };
         let (known, epoch) = (live.seen(), draft.target.entry.epoch);
         match &write.change {
-            Change::Op { body, .. } => check_operand_limit(&issuer.cluster_view(), draft, &live, body.len())?,
+            Change::Op { body, query, .. } => {
+                check_operand_limit(&issuer.cluster_view(), draft, &live, body.len())?;
+                if query.is_some() {
+                    check_whole(&live, epoch)?;
+                }
+            }
             Change::Checkpoint { actors, did } => {
                 // The state that all replicas agreed on may have changed.
                 if live.valid().count() != 1 || live.len() != 1 || known.minus(&known.without(actors)) != *did
@@ -262,6 +267,21 @@ impl Write {
         draft.changed(None);
         AppliedWrite::new(issued, seen, siblings)
     }
+}
+
+/// Fails if a query would answer from a value that lacks some of its operands.
+fn check_whole(live: &Fragments, epoch: u64) -> Result<(), Problem> {
+    let Some(fragment) = live.unjoined().next() else { return Ok(()) };
+    Err(match fragment.validation_status.in_epoch(epoch) {
+        EffectiveStatus::Quarantined(reason) => Problem::Unresolved {
+            cause: UnresolvedCause::Failed,
+            reason: format!("an operand of the key is quarantined: {reason}"),
+        },
+        EffectiveStatus::Unvalidated | EffectiveStatus::Valid => Problem::Unresolved {
+            cause: UnresolvedCause::Pending,
+            reason: "an operand of the key has not been validated yet".into(),
+        },
+    })
 }
 
 /// Returns whether a put of `bytes` bytes may make the join of a key's fragments too large. A join is assumed to be no
