@@ -239,7 +239,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A pass of the scrub or the verifier on {{ $labels.node }} is overdue by {{ $value | humanizeDuration }}."
-          advice: "scrub_overdue_ms, verifier_overdue_ms: Corrupt data is found later than planned. Unless the node was down for long, turn on repair.scrub_on_time, or raise repair.scrub_period_h if the disk is busy."
+          advice: "scrub_overdue_ms, verifier_overdue_ms: Corrupt data is found later than planned. Unless the node was down for long, the disk is too busy: reduce its load, or raise repair.scrub_period_h."
       - alert: MerganserWriteBackBehind
         expr: "increase(merganser_write_backs_overflowed_total[5m]) > 0"
         for: 15m

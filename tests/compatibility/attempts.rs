@@ -16,7 +16,7 @@ fn releases() -> impl Iterator<Item = Release> {
 
 /// Waits until a key has only this value at every node.
 fn expect_value(cluster: &mut Cluster, key: &str, value: &str) {
-    let expected = json!({ "state": "value", "value": { "data": value } });
+    let expected = json!({ "state": "found", "value": { "data": value } });
     (0..NODES.len()).for_each(|node| cluster.expect(node, &format!("get {key} --read ALL"), &expected));
 }
 

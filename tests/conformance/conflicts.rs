@@ -38,8 +38,9 @@ pub(crate) async fn run(driver: &mut Driver, admin: &Admin) -> Result<()> {
 
     let (open, module) = (key("open"), file("plugins/artifacts/template-cart.wasm"));
     let merged = driver.ok(open.op("dry_run", json!({"file": module}))).await?;
-    same!(merged["values"], json!([r#"{"milk":1,"tea":1}"#]));
-    same!(driver.ok(open.op("dry_run", json!({"name": "lww"}))).await?["values"], json!([CARTS[1]]));
+    // One conflict is open, and the three resolutions by hand are logged.
+    same!(merged["values"], json!(vec![r#"{"milk":1,"tea":1}"#; 4]));
+    same!(driver.ok(open.op("dry_run", json!({"name": "lww"}))).await?["values"], json!(vec![CARTS[1]; 4]));
 
     driver.ok(attach(&name, "lww")).await?;
     a_resolution_is_undone(driver, &open).await?;

@@ -1141,8 +1141,10 @@ pub mod keyspaces_client {
                 .insert(GrpcMethod::new("merganser.v1.Keyspaces", "List"));
             self.inner.unary(req, path, codec).await
         }
-        /// Drops a keyspace, which immediately stops all reads and writes. Every node deletes the keys later,
-        /// including nodes that are currently offline. Requires a majority of the voters and a finalized cluster.
+        /// Drops a keyspace, which stops all reads and writes. Every node deletes the keys later, including nodes that
+        /// are currently offline. Requires a majority of the voters and a finalized cluster. If members that can
+        /// acknowledge writes do not learn of the drop, it fails with `Uncertain` and CAUSE_UNACKNOWLEDGED, unless
+        /// `force` is set.
         pub async fn drop(
             &mut self,
             request: impl tonic::IntoRequest<super::DropKeyspaceRequest>,
@@ -1187,7 +1189,7 @@ pub mod keyspaces_client {
             self.inner.unary(req, path, codec).await
         }
         /// Deletes all keys but keeps the keyspace. The keys cannot be restored, and contexts issued before the
-        /// truncation are rejected.
+        /// truncation are rejected. It can end as `Uncertain` in the same way as `Drop`.
         pub async fn truncate(
             &mut self,
             request: impl tonic::IntoRequest<super::TruncateKeyspaceRequest>,
@@ -1248,8 +1250,10 @@ pub mod keyspaces_server {
             tonic::Response<super::ListKeyspacesReply>,
             tonic::Status,
         >;
-        /// Drops a keyspace, which immediately stops all reads and writes. Every node deletes the keys later,
-        /// including nodes that are currently offline. Requires a majority of the voters and a finalized cluster.
+        /// Drops a keyspace, which stops all reads and writes. Every node deletes the keys later, including nodes that
+        /// are currently offline. Requires a majority of the voters and a finalized cluster. If members that can
+        /// acknowledge writes do not learn of the drop, it fails with `Uncertain` and CAUSE_UNACKNOWLEDGED, unless
+        /// `force` is set.
         async fn drop(
             &self,
             request: tonic::Request<super::DropKeyspaceRequest>,
@@ -1260,7 +1264,7 @@ pub mod keyspaces_server {
             request: tonic::Request<super::RestoreKeyspaceRequest>,
         ) -> std::result::Result<tonic::Response<super::KeyspaceReply>, tonic::Status>;
         /// Deletes all keys but keeps the keyspace. The keys cannot be restored, and contexts issued before the
-        /// truncation are rejected.
+        /// truncation are rejected. It can end as `Uncertain` in the same way as `Drop`.
         async fn truncate(
             &self,
             request: tonic::Request<super::TruncateKeyspaceRequest>,
@@ -2203,8 +2207,8 @@ pub struct PutRequest {
     pub can_send_base: bool,
     /// Fails with `Changed` if the plugin reports that this put and a write that its client has not seen changed
     /// the same part of the value, or cannot resolve them. The client can then read and edit again, which keeps
-    /// increments exact. Writes that the coordinator has not received yet are not checked. Ignored unless the
-    /// keyspace merges at write.
+    /// increments exact. Writes that the coordinator has not received yet are not checked. Unless the keyspace
+    /// merges at write, it makes `context` mean the same as `if_unchanged_since`.
     #[prost(bool, tag = "19")]
     pub refuse_overlap: bool,
     /// Set if `request_id` may have been sent before at an unknown time, for example by a process that crashed.
@@ -2431,7 +2435,8 @@ pub struct ApplyRequest {
     #[prost(bool, tag = "12")]
     pub extend_ttl: bool,
     /// A query, as in `QueryRequest.path`, of the state right after this operation. The reply has its answer, of at
-    /// most 1 MiB. If the query fails, the operation has no effect. It needs the `read` right.
+    /// most 1 MiB. If the query fails, the operation has no effect. It needs the `read` right. The query fails with
+    /// `Unresolved` if the key has a quarantined operand.
     #[prost(bytes = "bytes", optional, tag = "13")]
     pub query: ::core::option::Option<::prost::bytes::Bytes>,
     /// Set once an attempt has had an unknown outcome; see `PutRequest.retry_of_ms_ago`. Nodes before release 0.1.4
@@ -3306,9 +3311,10 @@ pub mod uncertain {
     )]
     #[repr(i32)]
     pub enum Cause {
-        /// The node runs a release before 0.1.4, or this is an administrative change.
+        /// The node runs a release before 0.1.4, or an administrative change may or may not have been chosen.
         Unspecified = 0,
-        /// Too few replicas acknowledged in time. Retry with the same request id.
+        /// Too few replicas acknowledged in time. Retry with the same request id. With `change`: a drop or truncation
+        /// was chosen, but members that can acknowledge writes have not stored it. Keep writers away until they are back.
         Unacknowledged = 1,
         /// The key no longer shows whether an earlier attempt took effect. No retry can find out, so read the key.
         Forgotten = 2,
@@ -5010,7 +5016,8 @@ pub mod law_check {
         Passed = 1,
         /// No binding law was found broken, but some could not be tried. The plugin can be attached.
         Incomplete = 2,
-        /// A binding law is broken. Attaching the plugin requires `allow_unlawful_plugin`.
+        /// A binding law is broken, or L11 is and the module does not allow it. Attaching the plugin requires
+        /// `allow_unlawful_plugin`.
         Failed = 3,
     }
     impl Outcome {
@@ -6147,7 +6154,7 @@ pub struct ListPrincipalsReply {
 pub struct WhoAmIRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WhoAmIReply {
-    /// The cluster has no users, so every caller may do everything.
+    /// The cluster has no users, so every caller with a certificate, or without TLS every caller, may do everything.
     #[prost(bool, tag = "1")]
     pub open: bool,
     /// The authenticated user. Absent for a node, and for a caller who has only the rights of `anyone`.
@@ -6168,8 +6175,9 @@ pub mod principals_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// A cluster without users is open: anyone who can reach it may do everything. Adding the first user enables
-    /// access control permanently. All changes require a majority of the voters.
+    /// A cluster without users is open: every client with a certificate may do everything, and so may everyone if the
+    /// node has no TLS. With TLS, an anonymous caller has only the rights granted to `anyone`, with or without users.
+    /// Adding the first user enables access control permanently. All changes require a majority of the voters.
     #[derive(Debug, Clone)]
     pub struct PrincipalsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6434,8 +6442,9 @@ pub mod principals_server {
             request: tonic::Request<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIReply>, tonic::Status>;
     }
-    /// A cluster without users is open: anyone who can reach it may do everything. Adding the first user enables
-    /// access control permanently. All changes require a majority of the voters.
+    /// A cluster without users is open: every client with a certificate may do everything, and so may everyone if the
+    /// node has no TLS. With TLS, an anonymous caller has only the rights granted to `anyone`, with or without users.
+    /// Adding the first user enables access control permanently. All changes require a majority of the voters.
     #[derive(Debug)]
     pub struct PrincipalsServer<T> {
         inner: Arc<T>,
