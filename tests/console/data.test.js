@@ -259,7 +259,7 @@ test("what an attached resolver has discarded is recovered after a rollback", as
     ["json-merge", "write"],
   ]) {
     const keyspace = `attached-${plugin}`;
-    await create(keyspace, { policy: "siblings", conflict_log_ms: 0, write_back_delay_ms: 0 });
+    await create(keyspace, { policy: "siblings", ancestors: 4, conflict_log_ms: 0, write_back_delay_ms: 0 });
     const prices = ['{"price":10}', '{"price":20}'];
     for (const value of prices) await send("PUT", `${keyspace}/keys/tea?blind`, value);
     await show("plugins", "Plugins");
