@@ -128,7 +128,8 @@ async fn dry_run(client: &Client, name: &str) -> Result<usize> {
 
 /// Attaches the plugin and waits, without reading any key. Returns the number of conflicts that remain.
 async fn settle(client: &Client, name: &str) -> Result<usize> {
-    let settings = v1::KeyspaceSettings { policy: PLUGIN.into(), ..Default::default() };
+    let settings =
+        v1::KeyspaceSettings { policy: PLUGIN.into(), merge: v1::Merge::Read.into(), ..Default::default() };
     client.admin().change_keyspace(name, KeyspaceUpdate { settings, ..Default::default() }).await?;
     let (started, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(250)));
     while started.elapsed() < SETTLE_TIMEOUT

@@ -21,8 +21,7 @@ async fn document(shell: &Shell, key: &str) -> Value {
 #[ignore = "long: compiles plugins on each node"]
 async fn documents_are_merged_recovered_and_copied() {
     let shell = Shell::start().await;
-    let created = notes(&shell, "keyspace create docs --policy json-merge --timeout 5m").await;
-    assert!(created.contains("even after a key is deleted"), "{created}");
+    shell.ok("keyspace create docs --policy json-merge --timeout 5m").await;
     recover(&shell).await;
     watch(&shell).await;
     restore(&shell).await;

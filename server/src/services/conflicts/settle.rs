@@ -295,11 +295,13 @@ impl Write<'_> {
         }
     }
 
-    /// Returns whether the key still has an input of the entry. Otherwise an equal request may have stored its answer.
+    /// Returns whether every replica has answered, and the key still has an input of the entry. Otherwise an equal
+    /// request may have stored its answer.
     async fn is_unused(&self, entry: &LogEntry) -> bool {
         let Ok(found) = self.keyspace.inspect(self.key.clone()).await else { return false };
         let live = found.joined.live_dots();
-        entry.conflict.inputs.iter().flat_map(|input| &input.dots).any(|dot| live.contains(dot))
+        found.copies.iter().all(|(_, copy)| copy.is_ok())
+            && entry.conflict.inputs.iter().flat_map(|input| &input.dots).any(|dot| live.contains(dot))
     }
 
     /// Logs the inputs, if there are any, and then writes.

@@ -116,12 +116,16 @@ impl KeyspacesService {
         let policy = change.policy.clone().unwrap_or(before.policy.clone());
         // The first resolver replaces all siblings that the keyspace has kept.
         let starts_resolving = before.policy == Policy::Siblings && matches!(policy, Policy::Resolver(_));
-        if resets_log || (starts_resolving && before.conflict_log_ms.is_none()) {
-            let default = self.default_conflict_log(&policy).await?;
-            // Without a default, merging at write may still start the log.
-            if resets_log || default.is_some() {
-                change.conflict_log_ms.get_or_insert(default);
-            }
+        if resets_log {
+            // A reset never deletes a log, not even before the finalization that makes logs the default.
+            change
+                .conflict_log_ms
+                .get_or_insert((policy.kind() == Kind::Causal).then_some(CONFLICT_LOG_MS_DEFAULT));
+        } else if starts_resolving
+            && before.conflict_log_ms.is_none()
+            && let Some(default) = self.default_conflict_log(&policy).await?
+        {
+            change.conflict_log_ms.get_or_insert(Some(default));
         }
         let keeps_siblings = before.write_back_delay_ms.is_none();
         if !keeps_siblings && self.is_three_way(&policy).await? && !self.is_three_way(&before.policy).await? {
