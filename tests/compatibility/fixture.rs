@@ -164,7 +164,11 @@ impl Cluster {
         let answers = fs::read_to_string(self.dir.path().join(file)).unwrap();
         assert!(answers.lines().count() > more_than);
         for (arguments, answer) in answers.lines().map(|line| line.split_once('\t').unwrap()) {
-            let answer = serde_json::from_str(answer).unwrap();
+            let mut answer: Value = serde_json::from_str(answer).unwrap();
+            if arguments.starts_with("query ") {
+                // A query fails if its key is unresolved, and so prints no resolution.
+                answer.as_object_mut().unwrap().remove("resolution");
+            }
             (0..NODES.len()).for_each(|node| self.expect(node, arguments, &answer));
         }
     }
