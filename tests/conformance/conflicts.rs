@@ -40,7 +40,12 @@ pub(crate) async fn run(driver: &mut Driver, admin: &Admin) -> Result<()> {
     let merged = driver.ok(open.op("dry_run", json!({"file": module}))).await?;
     // One conflict is open, and the three resolutions by hand are logged.
     same!(merged["values"], json!(vec![r#"{"milk":1,"tea":1}"#; 4]));
-    same!(driver.ok(open.op("dry_run", json!({"name": "lww"}))).await?["values"], json!(vec![CARTS[1]; 4]));
+    // Only answers that would change are listed.
+    let changed = if versions[1] == CARTS[1] { 3 } else { 4 };
+    same!(
+        driver.ok(open.op("dry_run", json!({"name": "lww"}))).await?["values"],
+        json!(vec![CARTS[1]; changed])
+    );
 
     driver.ok(attach(&name, "lww")).await?;
     a_resolution_is_undone(driver, &open).await?;

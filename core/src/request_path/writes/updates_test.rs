@@ -220,8 +220,11 @@ fn a_rerun_replaces_an_abandoned_creation() {
 
 #[test]
 fn a_rerun_needs_merging_at_write() {
-    check(merge_at_read(), "n=1", &[], |scene, [a, ..]| {
-        abandon_attempt(scene, a);
+    check(merge_at_read(), "n=0", &[], |scene, [a, ..]| {
+        let read = scene.split_at("n=0");
+        // The overlap check is a condition here, which one node cannot evaluate.
+        let first = increment(scene, &read, ADA, First);
+        assert!(matches!(send(scene, a, first), Err(Problem::NotEnoughReplicas { .. })));
         assert!(matches!(rerun(scene, a, a), Err(Problem::InvalidArgument { field: "update_run", .. })));
     });
 }
