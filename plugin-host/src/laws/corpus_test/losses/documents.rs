@@ -271,7 +271,7 @@ fn a_sum_is_sent_to_a_replicated_type() {
     });
     let mut report = check(&inventory, 100);
     assert!(report.to_string().contains("Sums need a replicated type"), "{report}");
-    assert!(!report.refused() && report.denied().is_empty(), "{report}");
+    assert!(!report.refused() && report.denied() == [Law::Lossless], "{report}");
     report.settings.deny_warnings = true;
     assert!(report.denied().contains(&Law::Settling), "{report}");
     report.settings.allow = vec![Law::Settling];
