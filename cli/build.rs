@@ -3,6 +3,9 @@
 
 use std::{env, fmt::Write as _, fs, io, path::Path, process::Command};
 
+// Cargo.toml lists these only for their features.
+use {libc as _, serde_json as _, syn_2 as _, wasm_encoder as _};
+
 /// What toolchains and file managers leave behind.
 const LEFT_OUT: [&str; 5] = ["target", "node_modules", "dist", "Cargo.lock", ".DS_Store"];
 

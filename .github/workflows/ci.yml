@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-24.04
     # .ci/run installs Debian's packages as root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size 2g
     steps:
       - uses: actions/checkout@v5

@@ -7,7 +7,7 @@ on:
 permissions:
   contents: read
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 jobs:
   advisories:
     uses: ./.github/workflows/ci.yml
@@ -32,7 +32,7 @@ jobs:
 
   packages:
     needs: [advisories, program]
-    # This image has rustup, Python, Node.js, Helm and dpkg-dev.
+    # This image has rustup, Helm and dpkg-dev.
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
@@ -42,6 +42,12 @@ jobs:
         with:
           go-version-file: clients/go/go.mod
           cache: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: actions/download-artifact@v7
         with:
           name: program

@@ -7,7 +7,7 @@
 
 use crate::error::{Error, failed, unreadable};
 use crate::increment::{Increment, reusable};
-use crate::index::{FORMAT_1_BLOCKS_MAX, Layout, segments_for};
+use crate::index::{Layout, segments_for};
 use crate::interfaces::{Cluster, Store};
 use crate::manifest::{Keyspace, Manifest, Object, Origin, SavedKeyspace, Segment, Users, is_same_cluster};
 use crate::parts::{LAYOUTS, Part};
@@ -42,8 +42,6 @@ pub struct CreateOptions {
     pub takes_over: bool,
     /// Whether the operator guarantees that no other backup runs, so that no conditional write is needed.
     pub is_single_writer: bool,
-    /// Whether the cluster may go back to a release that reads only format 1.
-    pub prefers_format_1: bool,
     /// See [`Manifest::pending_hints`].
     pub pending_hints: Option<u64>,
     /// The caller's datacenter, to read only the replicas there.
@@ -108,7 +106,6 @@ pub(crate) struct Backup<'a, S, C> {
     previous: Option<Manifest>,
     inventory: Inventory,
     is_degraded: Cell<bool>,
-    spare_blocks: Cell<usize>,
     pub(crate) earlier_damage: RefCell<Vec<Error>>,
 }
 
@@ -170,7 +167,6 @@ impl<S: Store> Repository<S> {
             previous: None,
             inventory: self.inventory(None).await?,
             is_degraded: Cell::new(false),
-            spare_blocks: Cell::new(if options.prefers_format_1 { FORMAT_1_BLOCKS_MAX } else { 0 }),
             earlier_damage: RefCell::default(),
         };
         if id > 1 {
@@ -369,7 +365,7 @@ impl<S: Store, C: Cluster> Backup<'_, S, C> {
                 Some(segment) => segment,
                 None => increment.save(index, &[], &[], &changed).await?,
             };
-            repository.unload(segment, &earlier, layout.directory(index), backup, &self.spare_blocks).await
+            repository.unload(segment, &earlier, layout.directory(index), backup).await
         };
         let share = share.map(|index| index as u32);
         let mut segments: Vec<Segment> =

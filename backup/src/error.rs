@@ -60,8 +60,8 @@ pub enum Error {
     /// The store replaced an object that it was told only to create.
     #[error("the store does not support conditional writes")]
     NoConditionalWrites,
-    /// This keyspace was truncated or got another policy or N during every attempt.
-    #[error("keyspace {0} kept being truncated or given another policy or N during the backup")]
+    /// This keyspace was truncated or got another policy or N during every attempt, or between two parts.
+    #[error("keyspace {0} was truncated, replaced or given another policy or N while the backup read it")]
     KeepsChanging(String),
     /// The cluster sent the described thing.
     #[error("the cluster sent {0}")]

@@ -5,14 +5,11 @@ use crate::interfaces::Store;
 use crate::manifest::{Directory, Index, Object, Run, SavedKeyspace, Segment, added_bytes, objects};
 use crate::repository::{Inventory, Repository};
 use crate::run::{Loss, Salvage, salvaged};
-use std::cell::Cell;
 
 /// One for each slot of the ring.
 pub(crate) const SEGMENTS_MAX: u32 = 1 << 16;
 /// Most blocks of a segment that the manifest itself lists.
 const INLINE_BLOCKS_MAX: usize = 256;
-/// Most blocks of a backup that keeps format 1. Each takes about 300 bytes of a manifest of at most 1 GiB.
-pub(crate) const FORMAT_1_BLOCKS_MAX: usize = 3_000_000;
 /// The mean size of a segment beyond which a keyspace is cut anew, so that an index stays far below its limit.
 const SEGMENT_BYTES_MAX: u64 = 2 << 40;
 /// The largest mean size of the new segments. It is far below the limit, because dividing them uploads everything.
@@ -66,22 +63,16 @@ impl<S: Store> Repository<S> {
     }
 
     /// Moves a segment's runs into an index, unless the manifest may list them. `base` must be loaded.
-    /// `spare_blocks` is how many more the manifest may list even of large segments.
     pub(crate) async fn unload(
         &self,
         mut segment: Segment,
         base: &Segment,
         directory: Option<Directory>,
         backup: u64,
-        spare_blocks: &Cell<usize>,
     ) -> Result<Segment, Error> {
         let blocks: usize = segment.runs.iter().map(Vec::len).sum();
-        // An index makes earlier releases refuse the backup, and they would take times of expiry for damage.
-        let has_expiries = segment.runs.iter().flatten().any(|block| block.expiry_bytes.is_some());
         segment.index = None;
-        let fits = blocks <= INLINE_BLOCKS_MAX.max(spare_blocks.get());
-        if blocks == 0 || (directory.is_none() && fits && !has_expiries) {
-            spare_blocks.update(|spare| spare.saturating_sub(blocks));
+        if blocks == 0 || (directory.is_none() && blocks <= INLINE_BLOCKS_MAX) {
             return Ok(segment);
         }
         let runs = std::mem::take(&mut segment.runs);

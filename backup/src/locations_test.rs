@@ -1,9 +1,9 @@
 //! Tests that backups of other clusters and selections do not displace the last copy of a keyspace.
 
 use super::{Fake, now};
-use crate::{CreateOptions, Error, Manifest, Retention};
+use crate::{CreateOptions, Error, Manifest, Retention, User, Users};
 
-/// Returns the options for a cluster with these disks. Without any, the manifest is that of release 0.1.4.
+/// Returns the options for a cluster with these disks. Without any, the manifest names no cluster.
 fn of(disks: &[u64]) -> CreateOptions {
     CreateOptions { disks: disks.into(), ..Default::default() }
 }
@@ -72,17 +72,31 @@ fn the_last_copy_stays_until_it_is_replaced_or_forgotten() {
             fake.create(of(disks)).unwrap();
             fake.create(of(disks)).unwrap();
             fake.create(CreateOptions { takes_over: true, ..only_source(disks) }).unwrap();
-            fake.create(only_source(&[1])).unwrap();
+            fake.create(only_source(disks)).unwrap();
             assert_eq!(fake.remaining(), [2, 4]);
             fake.contents(2).unwrap();
             if is_replaced {
-                fake.create(of(&[1])).unwrap();
+                fake.create(of(disks)).unwrap();
                 assert_eq!(fake.remaining(), [5]);
             } else {
                 let retention = Retention { forgotten: vec!["orders".into()], ..Default::default() };
                 assert_eq!(now(fake.repository().plan_prune(retention)).unwrap().removed, [2]);
             }
         }
+    }
+}
+
+#[test]
+fn a_namesake_replaces_no_keyspace_unless_both_backups_name_a_cluster_or_neither_does() {
+    for (earlier, later) in [(&[][..], &[1][..]), (&[1], &[])] {
+        let fake = Fake::default();
+        for disks in [earlier, earlier, later, later] {
+            fake.create(of(disks)).unwrap();
+        }
+        assert_eq!(fake.remaining(), [2, 4]);
+        fake.contents(2).unwrap();
+        let retention = Retention { forgotten: vec!["source".into()], ..Default::default() };
+        assert_eq!(now(fake.repository().plan_prune(retention)).unwrap().removed, [2]);
     }
 }
 
@@ -108,4 +122,18 @@ fn a_local_backup_keeps_the_keyspaces_of_other_datacenters() {
         assert_eq!(manifest.keyspace("orders").unwrap().kept_from.unwrap().id, 1);
         assert_eq!((manifest.dropped, fake.remaining()), (vec![], vec![id]));
     }
+}
+
+#[test]
+fn the_last_copy_of_the_users_stays_until_it_is_replaced_or_forgotten() {
+    let fake = Fake::default();
+    let saved = Users::Saved(vec![User { name: "ada".into(), rights: Vec::new(), had_token: false }]);
+    for users in [saved.clone(), saved.clone(), Users::Hidden, Users::Hidden] {
+        fake.create(CreateOptions { users, ..of(&[1]) }).unwrap();
+    }
+    assert_eq!(fake.remaining(), [2, 4]);
+    let retention = Retention { forgotten: vec!["@users".into()], ..Default::default() };
+    assert_eq!(now(fake.repository().plan_prune(retention)).unwrap().removed, [2]);
+    fake.create(CreateOptions { users: saved, ..of(&[1]) }).unwrap();
+    assert_eq!(fake.remaining(), [5]);
 }

@@ -40,7 +40,7 @@ pub struct Manifest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Users {
-    /// Nothing, as in backups of releases before 0.1.3.
+    /// Nothing, as in a manifest without this field.
     #[default]
     Unknown,
     /// There are some, but the backup had no right to list them.
@@ -75,6 +75,9 @@ pub struct Keyspace {
     pub w: u32,
     /// All settings, as the [`Cluster`](crate::Cluster) encodes them.
     pub settings: String,
+    /// The version of that encoding.
+    #[serde(default)]
+    pub settings_version: u32,
     /// The hexadecimal hash of its plugin's module.
     pub plugin: Option<String>,
 }
@@ -175,6 +178,11 @@ impl Manifest {
     pub fn added_bytes(&self) -> u64 {
         let indexes = self.indexes().filter(|index| index.object.backup == self.id);
         added_bytes(self.objects(), self.id) + indexes.map(|index| index.added_bytes).sum::<u64>()
+    }
+
+    /// Returns whether it holds at least one user.
+    pub fn has_users(&self) -> bool {
+        matches!(&self.users, Users::Saved(users) if !users.is_empty())
     }
 
     /// Returns the keyspace of this name.

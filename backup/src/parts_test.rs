@@ -99,7 +99,7 @@ fn the_manifest_does_not_grow_with_the_blocks() {
 fn a_failed_part_is_repeated_alone() {
     for writes in 0.. {
         let fake = Fake::default();
-        // The base has format 1.
+        // The base has no indexes.
         fake.back_up(0..40, 1).unwrap();
         fake.fill(30..50, 2);
         fake.part(job("a", 0, 2)).unwrap();
@@ -280,16 +280,13 @@ fn a_keyspace_that_one_part_missed_is_kept() {
 }
 
 #[test]
-fn format_1_stays_until_finalized() {
+fn a_large_segment_gets_an_index() {
     let fake = Fake::default();
     fake.fill(0..600, 1);
     let mut repository = fake.repository();
     (repository.sizes.segments, repository.sizes.block_bytes) = (1, 1);
-    for prefers_format_1 in [true, false] {
-        let options = CreateOptions { prefers_format_1, ..CreateOptions::default() };
-        let manifest = now(repository.create(&fake, &options)).unwrap().manifest;
-        assert_eq!(manifest.indexes().next().is_none(), prefers_format_1);
-    }
+    let manifest = now(repository.create(&fake, &CreateOptions::default())).unwrap().manifest;
+    assert_eq!(manifest.indexes().count(), 1);
 }
 
 #[test]

@@ -5,7 +5,9 @@
 //! higher numbers, which are left alone.
 //!
 //! Each cluster's last backup that has a keyspace stays, unless a later one of that cluster says that the keyspace
-//! was dropped. Absence proves nothing, because the later backups may be of a selection.
+//! was dropped. Absence proves nothing, because the later backups may be of a selection. Backups that name no
+//! disks count as those of one further cluster, because nothing shows that they are of a known one. The users are kept
+//! in the same way, because a backup without the right to list them replaces no earlier copy.
 //!
 //! The directories of segments are handled separately, so the paths of all blocks are never in memory together.
 
@@ -13,7 +15,7 @@ use crate::create_parts::JobPlan;
 use crate::error::Error;
 use crate::index::SEGMENTS_MAX;
 use crate::interfaces::Store;
-use crate::manifest::{Directory, Object, Run, is_same_cluster, objects};
+use crate::manifest::{Directory, Object, Run, objects};
 use crate::mutant::mutant;
 use crate::parts::{JOBS, LAYOUTS, META, PARTS, PINS, RESTORES};
 use crate::repository::{COMMITS, CONCURRENCY, Inventory, PRUNED, Repository, numbered, uploader};
@@ -25,6 +27,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many objects are deleted at once.
 const DELETES_MAX: usize = 16;
 
+/// The name under which the users count as a keyspace. No keyspace can have it.
+const USERS: &str = "@users";
+
 /// Which backups to keep. One reason is enough, and the newest backup needs none.
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
@@ -32,7 +37,7 @@ pub struct Retention {
     pub count: usize,
     /// Keeps those that began at this Unix time or later.
     pub since_ms: Option<u64>,
-    /// The keyspaces whose last backup need not be kept.
+    /// The keyspaces whose last backup need not be kept. `@users` stands for the users, and `@N` for all of backup N.
     pub forgotten: Vec<String>,
 }
 
@@ -43,7 +48,7 @@ pub struct PrunePlan {
     pub kept: Vec<u64>,
     /// Those of them that remain only because a restore in parts has not finished.
     pub pinned: Vec<u64>,
-    /// Those of them that remain because they are the last to have these keyspaces.
+    /// Those of them that remain because they are the last to have these keyspaces, or `@users`.
     pub last_copies: BTreeMap<u64, Vec<String>>,
     /// The backups to remove.
     pub removed: Vec<u64>,
@@ -85,8 +90,8 @@ impl<S: Store> Repository<S> {
         let (mut needed, mut newest_indexes) = (BTreeSet::new(), BTreeSet::new());
         let mut indexes: BTreeMap<Option<Directory>, Indexes> = BTreeMap::new();
         let mut is_retained = true;
-        // For each keyspace, the disks of the later backups that have it or found it dropped.
-        let mut settled: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+        // For each keyspace, the disks of the later backups that have it or found it dropped. `None` is an unknown one.
+        let mut settled: BTreeMap<String, BTreeSet<Option<u64>>> = BTreeMap::new();
         let mut last_copies = BTreeMap::new();
         for id in ids.into_iter().rev() {
             if is_retained && kept.len() >= retention.count.max(1) {
@@ -102,19 +107,21 @@ impl<S: Store> Repository<S> {
                 }
                 opened => opened?,
             };
-            let names = Vec::from_iter(manifest.keyspaces.iter().map(|saved| saved.keyspace.name.clone()));
+            let mut names =
+                Vec::from_iter(manifest.keyspaces.iter().map(|saved| saved.keyspace.name.clone()));
+            names.extend(manifest.has_users().then(|| USERS.to_owned()));
+            let disks = match &manifest.disks[..] {
+                [] => BTreeSet::from([None]),
+                disks => disks.iter().copied().map(Some).collect(),
+            };
             let mut last_of = names.clone();
             last_of.retain(|name| {
                 !retention.forgotten.contains(name)
-                    && settled
-                        .get(name)
-                        .is_none_or(|disks| is_same_cluster(disks, &manifest.disks) == Some(false))
+                    && !retention.forgotten.contains(&format!("@{id}"))
+                    && settled.get(name).is_none_or(|later| later.is_disjoint(&disks))
             });
             for name in names.iter().chain(&manifest.dropped) {
-                let disks = settled.entry(name.clone()).or_default();
-                disks.extend(&manifest.disks);
-                disks.sort_unstable();
-                disks.dedup();
+                settled.entry(name.clone()).or_default().extend(&disks);
             }
             if !is_retained {
                 if !last_of.is_empty() {

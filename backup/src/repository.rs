@@ -10,9 +10,8 @@ use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The format of a backup without indexes, which earlier releases can read.
-const FORMAT_INLINE: u32 = 1;
-const FORMAT_INDEXED: u32 = 2;
+/// The format that is written. Format 1 is read as a subset of it, without indexes and times of expiry.
+const FORMAT: u32 = 2;
 pub(crate) const COMMITS: &str = "commits";
 pub(crate) const PRUNED: &str = "pruned";
 const DATA: &str = "data";
@@ -192,7 +191,7 @@ impl<S: Store> Repository<S> {
         let malformed = |_| Error::Damaged(path.clone(), "it is not a commit marker");
         let marker: Value = serde_json::from_slice(&line).map_err(malformed)?;
         let format = u32::deserialize(&marker["format"]).map_err(malformed)?;
-        if ![FORMAT_INLINE, FORMAT_INDEXED].contains(&format) {
+        if !(1..=FORMAT).contains(&format) {
             return Err(Error::UnknownFormat(format));
         }
         let object = Object::deserialize(&marker["manifest"]).map_err(malformed)?;
@@ -225,8 +224,7 @@ impl<S: Store> Repository<S> {
     pub(crate) async fn commit(&self, manifest: &Manifest, is_single_writer: bool) -> Result<(), Error> {
         let text = serde_json::to_vec(manifest).expect("a manifest has only strings and numbers");
         let object = self.upload(manifest.id, &text).await?;
-        let format = if manifest.indexes().next().is_some() { FORMAT_INDEXED } else { FORMAT_INLINE };
-        let marker = with_checksum(json!({ "format": format, "manifest": object }).to_string().as_bytes());
+        let marker = with_checksum(json!({ "format": FORMAT, "manifest": object }).to_string().as_bytes());
         let path = numbered(COMMITS, manifest.id);
         if is_single_writer || mutant!(self, NoConditionalCommit) {
             return self.put(&path, marker).await;

@@ -63,7 +63,16 @@ impl Fake {
 
     fn keyspace(&self) -> Keyspace {
         let id = self.truncations_left.get();
-        Keyspace { name: "source".into(), id, epoch: 1, n: 3, w: 2, settings: String::new(), plugin: None }
+        Keyspace {
+            name: "source".into(),
+            id,
+            epoch: 1,
+            n: 3,
+            w: 2,
+            settings: String::new(),
+            settings_version: 0,
+            plugin: None,
+        }
     }
 
     fn write(&self) -> Result<(), Cause> {

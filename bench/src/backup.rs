@@ -13,7 +13,7 @@ use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use merganser_client::Keyspace;
 use merganser_load::point::Policy;
-use rand::RngCore;
+use rand::Rng;
 use serde_json::{Value, json};
 use std::{
     ops::Range,

@@ -108,6 +108,7 @@ fn write_reply() -> v1::WriteReply {
         merge: None,
         answer: None,
         missed_read_quorum: false,
+        primary_copies: 2,
         durability: Some(v1::Durability::Sync.into()),
         dot: Some(dot),
         context: context(),

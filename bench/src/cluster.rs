@@ -148,7 +148,7 @@ impl Cluster {
             create_keyspace(&client, policy, v1::KeyspaceSettings::default()).await?;
         }
         let cluster = Cluster { nodes, client, tls, _ports: ports, _temp_dir: root };
-        // Compilation would compete with the measurement. Earlier releases lack the metric, so their sum is 0.
+        // Compilation would compete with the measurement.
         let deadline = Instant::now() + COMPILE_TIMEOUT;
         while sum(&cluster.metrics().await?, "plugins_pending") > 0.0 {
             if Instant::now() > deadline {
@@ -270,7 +270,8 @@ fn start_node(
     let data = dir.join("data");
     let mut config = json!({
         "node": { "name": name },
-        "storage": { "dir": data },
+        // The nodes share one machine, so none may size itself by it.
+        "storage": { "dir": data, "cache_mb": 128, "read_threads": 2 },
         "log": { "level": "warn" },
         "cluster": {
             "name": CLUSTER,

@@ -21,7 +21,7 @@ use merganser_load::{
     point::{Keys, Mix, Point, Policy},
     workload::Records,
 };
-use rand::{SeedableRng, rngs::SmallRng};
+use rand::rngs::SmallRng;
 use serde::Serialize;
 use serde_json::json;
 use std::{
@@ -182,7 +182,7 @@ impl Workload<'_> {
     async fn store<'a>(cluster: &'a Cluster, point: &Point) -> Result<Workload<'a>> {
         let Point { policy, value_bytes, records, .. } = *point;
         let node_of = |key: &[u8]| cluster.node_of(policy, key);
-        let records = Records::new(policy, value_bytes, records, &mut SmallRng::from_os_rng(), node_of)?;
+        let records = Records::new(policy, value_bytes, records, &mut rand::make_rng::<SmallRng>(), node_of)?;
         let workload = Workload { cluster, records: Rc::new(records) };
         let stored = workload.load(point).await?.store_all().await;
         stored.map(|()| workload).map_err(|error| anyhow!("failed to store the records: {error}"))
@@ -190,7 +190,7 @@ impl Workload<'_> {
 
     async fn load(&self, point: &Point) -> Result<Rc<Load>> {
         let callers = Caller::connect_all(&self.cluster.addresses()[..NODES], None, 1, false).await?;
-        Ok(Load::new(point.clone(), callers, Rc::clone(&self.records), SmallRng::from_os_rng()))
+        Ok(Load::new(point.clone(), callers, Rc::clone(&self.records), rand::make_rng::<SmallRng>()))
     }
 
     /// Sends requests, none of which may fail, and records those that end after the warm-up.

@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use hdrhistogram::Histogram;
 use merganser_client::{FeedEvent, Keyspace, Write, proto::KeyspaceSettings};
 use merganser_load::{keyspace::create_named_keyspace, point::Policy, process, workload::random_value};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use std::{
     collections::{HashMap, HashSet},

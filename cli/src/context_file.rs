@@ -19,7 +19,7 @@ const FILE_BYTES_MAX: u64 = 5 * VALUE_BYTES_MAX as u64;
 
 /// Reads the context of this key.
 pub(crate) fn read(path: &Path, keyspace: &str, key: &[u8]) -> Result<Context> {
-    let text = merganser_text::read(path, FILE_BYTES_MAX).map_err(|error| {
+    let text = merganser_server::text::read(path, FILE_BYTES_MAX).map_err(|error| {
         Failure::new(
             "context_file",
             format!("context file {}: {error}", path.display()),
@@ -121,7 +121,8 @@ mod tests {
         write(&file, "carts", b"alice", &context).unwrap();
         let line = fs::read_to_string(&file).unwrap().trim_end().to_owned();
         for text in [format!("{line}\r\n"), format!("\u{feff}{line}\n"), format!("\n{line}  \n\n"), line] {
-            for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
+            let utf16 = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+            for bytes in [utf16, text.into_bytes()] {
                 fs::write(&file, bytes).unwrap();
                 assert_eq!(read(&file, "carts", b"alice").unwrap(), context);
             }

@@ -40,7 +40,7 @@ impl<'a> CursorFile<'a> {
         if !path.is_file() {
             return Err(refused("it is not a regular file".into()));
         }
-        let text = merganser_text::read(path, merganser_text::SMALL_FILE_BYTES_MAX)
+        let text = merganser_server::text::read(path, merganser_server::text::SMALL_FILE_BYTES_MAX)
             .map_err(|error| refused(error.to_string()))?;
         let digits = text.trim().strip_prefix(self.header).or(text.trim().is_empty().then_some(""));
         digits

@@ -120,7 +120,7 @@ async fn examine(admin: &Admin) -> Result<Vec<NodeFinding>> {
     let all = &asked.nodes;
     let ask = async |member: &NodeStatus| {
         let address = &member.client_address;
-        (admin.examine(address).await, admin.status_of(address).await)
+        (admin.diagnose(address).await, admin.status_of(address).await)
     };
     let answers = join_all(all.iter().map(ask)).await;
     let mut found =

@@ -3,8 +3,8 @@
 //! A thread reads ahead by a bounded amount and passes on each line as soon as it is complete, so an idle
 //! pipe delays nothing.
 
+use crate::lines::{self, Line};
 use anyhow::{Context as _, Result};
-use merganser_text::{Line, Lines};
 use std::{
     fs::File,
     io::{self, Read},
@@ -41,6 +41,12 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>> {
     })
 }
 
+/// Names an encoding that editors and shells apply unnoticed, for a message about bytes that a plugin gets unchanged.
+pub(crate) fn encoding_note(bytes: &[u8]) -> Option<&'static str> {
+    let (encoding, _) = encoding_rs::Encoding::for_bom(bytes)?;
+    Some(if encoding == encoding_rs::UTF_8 { "it begins with a byte order mark" } else { "it is UTF-16" })
+}
+
 /// Limits the bytes that a reading thread is ahead of the command.
 pub(crate) struct ReadAhead {
     memory: Arc<Semaphore>,
@@ -65,7 +71,11 @@ pub(crate) fn lines(path: &Path, line_bytes_max: usize) -> Result<mpsc::Receiver
     let (sender, receiver) = mpsc::channel(LINES_AHEAD);
     let ahead = ReadAhead::new();
     std::thread::Builder::new().name("input".into()).spawn(move || {
-        for line in Lines::new(source, line_bytes_max) {
+        let lines = match lines::lines(source, line_bytes_max) {
+            Ok(lines) => lines,
+            Err(error) => return drop(sender.blocking_send(Err(error))),
+        };
+        for line in lines {
             let line = line.and_then(|line| {
                 let memory = ahead.reserve(line.text.as_ref().map_or(0, String::len))?;
                 Ok(InputLine { line, _memory: memory })

@@ -28,6 +28,7 @@ mod json_fields;
 mod key;
 mod keyspace;
 mod kv;
+mod lines;
 mod local_certificates;
 mod members;
 mod node;

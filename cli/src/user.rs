@@ -14,7 +14,7 @@ use merganser_client::{
     Admin,
     proto::{AddPrincipalRequest, Principal, PrincipalReply, RenewTokenRequest, UpdatePrincipalRequest},
 };
-use merganser_core::model::catalog::{Grant, Right};
+use merganser_core::model::catalog::Grant;
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -100,22 +100,7 @@ fn right(text: &str) -> Result<String, String> {
         .map_err(|error| error.to_string())
 }
 
-/// Returns a warning for a right that can be granted, but that no call asks for.
-fn unused_right_warning(right: &str) -> Option<String> {
-    let reason = match right.parse::<Grant>().ok()?.right {
-        Right::Feed => "a change feed needs the right `read`",
-        Right::Approve => "plugins need no approval",
-        _ => return None,
-    };
-    Some(format!("warning: the right `{right}` has no effect; {reason}"))
-}
-
 pub(crate) async fn run(args: UserArgs, global: &Global, output: Output) -> Result<Exit> {
-    if let Command::Add { rights, .. } | Command::Grant { rights, .. } = &args.command {
-        for warning in rights.iter().filter_map(|right| unused_right_warning(right)) {
-            output.warn(warning);
-        }
-    }
     let admin = global.admin().await?;
     let reply = match args.command {
         Command::Add { name, rights, expires, without_token } => {
@@ -277,13 +262,6 @@ mod tests {
         for (expires_ms, expected) in rows.into_iter().chain(later) {
             assert_eq!(expiry_text(expires_ms, Duration::from_secs(1)), expected, "{expires_ms}");
         }
-    }
-
-    #[test]
-    fn only_unused_rights_cause_a_warning() {
-        let mut rights: Vec<String> = Grant::all().iter().map(ToString::to_string).collect();
-        rights.retain(|right| unused_right_warning(right).is_some());
-        assert_eq!(rights, ["feed:*", "approve"]);
     }
 
     #[test]

@@ -424,11 +424,6 @@ impl Admin {
         Ok(reply.await?.holds)
     }
 
-    /// An alias of [`Admin::change_applied`].
-    pub async fn change_holds(&self, change: &str) -> Result<bool, Error> {
-        self.change_applied(change).await
-    }
-
     /// Makes cluster metadata changes possible again after a majority of the voters have lost their disks.
     /// `lost` names the members that are permanently stopped.
     pub async fn recover(&self, lost: Vec<String>) -> Result<v1::Chain, Error> {
@@ -502,11 +497,6 @@ impl Admin {
         required_field(reply.await?.members)
     }
 
-    /// An alias of [`Admin::control_rebalance`].
-    pub async fn steer(&self, steer: v1::steer_request::Steer) -> Result<v1::Members, Error> {
-        self.control_rebalance(steer).await
-    }
-
     /// Returns statistics on the hints that the node at `address` stores for other nodes.
     pub async fn hints_of(&self, address: &str) -> Result<v1::HintsReply, Error> {
         self.call_one(address, |mut node| async move { node.hints(v1::HintsRequest {}).await }).await
@@ -521,11 +511,6 @@ impl Admin {
     pub async fn gc_status_of(&self, address: &str) -> Result<v1::CollectionReply, Error> {
         self.call_one(address, |mut node| async move { node.collection(v1::CollectionRequest {}).await })
             .await
-    }
-
-    /// An alias of [`Admin::gc_status_of`].
-    pub async fn collection_of(&self, address: &str) -> Result<v1::CollectionReply, Error> {
-        self.gc_status_of(address).await
     }
 
     /// Returns the most frequently requested keys of the node at `address`.

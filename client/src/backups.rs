@@ -10,7 +10,7 @@ use crate::{
 use futures::{StreamExt as _, future::ready, stream::FuturesUnordered};
 use merganser_proto::v1::{self, backups_client::BackupsClient};
 use std::sync::Arc;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 /// A handle for the `Backups` service, which moves raw states. Its `.proto` file describes the calls.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl Backups {
         self.describe_by(self.0.client.topology().members().map(|member| &member.address), keyspace).await
     }
 
-    /// Returns the ids of the members' disks, which identify the cluster. Nodes before release 0.1.5 name none.
+    /// Returns the ids of the members' disks, which identify the cluster. It is empty if the node names none.
     pub async fn disks(&self) -> Result<Vec<u64>, Error> {
         let request = v1::DescribeBackupRequest::default();
         Ok(self.call(request, |mut node, request| async move { node.describe(request).await }).await?.disks)
@@ -68,17 +68,7 @@ impl Backups {
 
     /// Returns keys that may have changed since a cursor.
     pub async fn list_changed(&self, request: v1::ListChangedRequest) -> Result<v1::ListChangedReply, Error> {
-        self.call(request, |mut node, request| async move {
-            match node.list_changed(request).await {
-                // An error would be retried until the timeout, and so delay each backup of an earlier release.
-                Err(status) if status.code() == Code::Unimplemented => {
-                    let unknown_reason = "a node runs an earlier release".into();
-                    Ok(Response::new(v1::ListChangedReply { unknown_reason, ..Default::default() }))
-                }
-                reply => reply,
-            }
-        })
-        .await
+        self.call(request, |mut node, request| async move { node.list_changed(request).await }).await
     }
 
     /// Returns the states of the first of some keys.

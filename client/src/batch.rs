@@ -18,10 +18,10 @@ use crate::{
     health::Wait,
     keyspace::Keyspace,
     limits::check_key,
-    link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, traced, until_of},
-    missing,
+    link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, traced},
     retry::{self, WriteAttempts},
     uncertain::{PendingWrite, WriteRequest},
+    write_times::WriteTimes,
 };
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
@@ -142,10 +142,6 @@ impl Keyspace {
         entries
             .map(|(outcome, asked)| match (outcome, asked) {
                 (Ok(Outcome::Get(reply)), Some(Request::Get(asked))) => self.entry_from_wire(&asked, reply),
-                (Err(error), Some(Request::Get(asked))) => {
-                    self.record_failure(&asked.key, &asked.at_least, &error);
-                    Err(error)
-                }
                 (Err(error), _) => Err(error),
                 _ => Err(Error::protocol("unexpected reply type for a get")),
             })
@@ -196,9 +192,13 @@ impl Keyspace {
             .map(|(outcome, request)| match (outcome, request) {
                 (Ok(Outcome::Write(reply)), Some(request)) => {
                     self.observe(Some(&request), &reply);
-                    let written = Written::from_wire(reply, Some(&request), None);
-                    self.update_session(&key_of(Some(&request)), &basis_of(&request), &written.context);
-                    Ok(written)
+                    self.session().record_write(
+                        self.name(),
+                        &key_of(Some(&request)),
+                        &basis_of(&request),
+                        &reply,
+                    );
+                    Ok(Written::from_wire(reply, Some(&request), None))
                 }
                 (Ok(_), _) => Err(Error::protocol("unexpected reply type for a write")),
                 (Err(Error::Uncertain(mut facts)), Some(request)) => {
@@ -206,11 +206,7 @@ impl Keyspace {
                     facts.pending = Some(PendingWrite { keyspace, request, first_sent: began });
                     Err(Error::Uncertain(facts))
                 }
-                (Err(error), Some(request)) => {
-                    self.record_failure(&key_of(Some(&request)), &basis_of(&request), &error);
-                    Err(error)
-                }
-                (Err(error), None) => Err(error),
+                (Err(error), _) => Err(error),
             })
             .collect()
     }
@@ -263,24 +259,13 @@ impl Keyspace {
         for (index, request, outcome) in results.into_iter().flatten() {
             match outcome {
                 Err(error) if retry::is_retryable(&error) || is_reply_too_large(&error) => {
-                    again.push((index, request, Err(error)));
+                    again.push((index, request, error));
                 }
-                Ok(outcome) if missing::is_doubtful(&outcome) => again.push((index, request, Ok(outcome))),
                 outcome => outcomes[index] = Some(outcome),
             }
         }
-        // Retries go first, so that slow checks of missing keys do not use up their time.
-        again.sort_by_key(|(_, _, first)| first.is_ok());
-        let again = again.into_iter().map(|(index, request, first)| async move {
-            match first {
-                Err(error) => (index, self.retry_item(&request, error, deadline).await),
-                Ok(doubtful) => {
-                    let key = key_of(Some(&request));
-                    let checked =
-                        Box::pin(self.client().ask_primary((self.name(), &key), &request, deadline)).await;
-                    (index, checked.map(|checked| checked.unwrap_or(doubtful)))
-                }
-            }
+        let again = again.into_iter().map(|(index, request, error)| async move {
+            (index, self.retry_item(&request, error, deadline).await)
         });
         let mut again = stream::iter(again).buffer_unordered(SINGLE_IN_FLIGHT);
         while let Some((index, outcome)) = again.next().await {
@@ -322,7 +307,7 @@ impl Keyspace {
         let target = (self.name(), &key[..]);
         let outcome = if remaining.is_zero() {
             Err(first.clone())
-        } else if matches!(request, Request::Apply(_)) && !retry::has_unknown_effect(&first) {
+        } else if !retry::has_unknown_effect(&first) {
             self.client().request(target, remaining, request).await
         } else {
             self.client().request_again(target, remaining, request, deadline - self.timeout()).await
@@ -347,9 +332,9 @@ async fn send_part(
     traceparent: &str,
 ) -> Result<Vec<Result<Outcome, Error>>, Error> {
     let deadline = Instant::now() + limit;
-    if part.iter_mut().any(|request| until_of(request).is_some()) {
+    if part.iter_mut().any(|request| WriteTimes::of(request).is_some()) {
         let node_deadline = link.write_deadline(deadline, |_| false).await?;
-        part.iter_mut().filter_map(until_of).for_each(|until| *until = Some(node_deadline));
+        part.iter_mut().filter_map(WriteTimes::of).for_each(|times| times.set(node_deadline, deadline));
     }
     let (mut gets, mut writes) = (Vec::new(), Vec::new());
     for request in part {

@@ -9,14 +9,13 @@ use crate::{
     health::Wait,
     limiter::{Size, Ticket},
     link::Link,
-    missing,
     retry::{self, RetryState, Step, WriteAttempts},
     routing::{Target, Topology},
     shared::Shared,
 };
 use merganser_proto::v1::{PatchRequest, Resolution, pipeline_reply::Outcome, pipeline_request::Request};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use std::{
     fmt,
     pin::Pin,
@@ -225,23 +224,17 @@ impl Client {
         // A scan page takes far longer than a get, so its latency does not indicate a slow node.
         let hedged = !matches!(request, Request::Scan(_));
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged };
-        let began = Instant::now();
-        let maybe_applied = &AtomicBool::new(sent_before.is_some());
+        let marks = &RetryMarks::new(sent_before);
         // The reply to a get whose merge ran out of time. Its siblings are the result if no retry does better.
         let unmerged = &Mutex::new(None);
         let outcome = self.call_with_retries(Some(target), times, repeat, |link, limit| {
             let mut request = with_timeout(request.clone(), limit);
-            let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
-            // This is set in advance, because an attempt that times out is dropped.
-            let was_maybe_applied = maybe_applied.swap(true, Ordering::Relaxed);
-            if let Some(first) = sent_before.or((!is_first).then_some(began)) {
-                mark_as_retry(&mut request, first.elapsed(), was_maybe_applied);
-            }
+            attempts.fetch_add(1, Ordering::Relaxed);
+            let ago_ms = marks.begin_attempt();
+            mark_as_retry(&mut request, ago_ms);
             async move {
                 let outcome = link.call(request, limit, self.traceparent()).await;
-                if outcome.as_ref().is_err_and(|error| !retry::has_unknown_effect(error)) {
-                    maybe_applied.store(was_maybe_applied, Ordering::Relaxed);
-                }
+                marks.end_attempt(ago_ms, outcome.as_ref().err());
                 if let Ok(Outcome::Get(reply)) = &outcome
                     && reply.resolution.as_ref().is_some_and(Resolution::is_timeout)
                 {
@@ -251,10 +244,7 @@ impl Client {
                 outcome
             }
         });
-        let mut outcome = outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))?;
-        if missing::is_doubtful(&outcome) {
-            outcome = Box::pin(self.ask_primary(target, request, began + timeout)).await?.unwrap_or(outcome);
-        }
+        let outcome = outcome.await.or_else(|error| unmerged.lock().take().ok_or(error))?;
         Ok((outcome, attempts.load(Ordering::Relaxed)))
     }
 
@@ -280,15 +270,17 @@ impl Client {
     ) -> Result<(Outcome, u32), Error> {
         let attempts = AtomicU32::new(0);
         let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged: false };
-        let began = Instant::now();
+        let marks = &RetryMarks::new(sent_before);
         let repeat = RetryMode::Write { is_operation: false };
         self.call_with_retries(Some((&patch.keyspace, &patch.key)), times, repeat, |link, limit| {
-            let mut patch = PatchRequest { timeout_ms: timeout_ms(limit), ..patch.clone() };
-            let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
-            if let Some(first) = sent_before.or((!is_first).then_some(began)) {
-                patch.retry_of_ms_ago = ago_ms(first.elapsed());
+            attempts.fetch_add(1, Ordering::Relaxed);
+            let retry_of_ms_ago = marks.begin_attempt();
+            let patch = PatchRequest { timeout_ms: timeout_ms(limit), retry_of_ms_ago, ..patch.clone() };
+            async move {
+                let outcome = link.patch(patch, limit, self.traceparent()).await;
+                marks.end_attempt(retry_of_ms_ago, outcome.as_ref().err());
+                outcome.map(Outcome::Write)
             }
-            async move { link.patch(patch, limit, self.traceparent()).await.map(Outcome::Write) }
         })
         .await
         .map(|outcome| (outcome, attempts.load(Ordering::Relaxed)))
@@ -334,7 +326,7 @@ impl Client {
         // The node of the earliest attempt in flight, until it responds.
         let mut silent = None;
         // "Not enough replicas" is more informative than a later timeout at one of the missing replicas.
-        let mut too_few: Option<(usize, Error)> = None;
+        let mut too_few = None;
         // The reason why a node was unreachable is more informative than a last attempt that hit the
         // deadline.
         let mut unreached = None;
@@ -390,8 +382,7 @@ impl Client {
                     if hedged {
                         self.shared.hedge.record(began.elapsed());
                     }
-                    let isolated = too_few.map(|(node, _)| node).filter(|node| *node != candidate);
-                    for slower in silent.into_iter().chain(isolated) {
+                    if let Some(slower) = silent {
                         self.shared.demote(&candidates[slower]);
                     }
                     return Ok(reply);
@@ -400,7 +391,7 @@ impl Client {
             };
             fate.record(&error);
             if matches!(error, Error::NotEnoughReplicas { .. } | Error::NoMajority { .. }) {
-                too_few = Some((candidate, error.clone()));
+                too_few = Some(error.clone());
             }
             let cancels_duplicates = match (repeat, &error) {
                 (RetryMode::Write { is_operation }, Error::Uncertain(_)) => self
@@ -437,7 +428,6 @@ impl Client {
                 }
                 Step::GiveUp => {
                     let error = too_few
-                        .map(|(_, error)| error)
                         .or(unreached)
                         .filter(|_| matches!(error, Error::Unavailable { .. }))
                         .unwrap_or(error);
@@ -571,22 +561,39 @@ pub(crate) fn with_timeout(mut request: Request, limit: Duration) -> Request {
     request
 }
 
-/// Marks a retry with the time since its first attempt, so that an `lww` write is timestamped as of that
-/// attempt. An operation is marked only if it `may_have_applied`, because its key remembers a limited number of marks.
-fn mark_as_retry(request: &mut Request, ago: Duration, may_have_applied: bool) {
+fn mark_as_retry(request: &mut Request, ago_ms: u64) {
     match request {
-        Request::Put(put) => put.retry_of_ms_ago = ago_ms(ago),
-        Request::Delete(delete) => delete.retry_of_ms_ago = ago_ms(ago),
-        Request::Apply(apply) if may_have_applied => apply.retry_of_ms_ago = ago_ms(ago),
-        Request::Apply(_)
-        | Request::Get(_)
-        | Request::Query(_)
-        | Request::Scan(_)
-        | Request::GetOutcome(_) => {}
+        Request::Put(put) => put.retry_of_ms_ago = ago_ms,
+        Request::Delete(delete) => delete.retry_of_ms_ago = ago_ms,
+        Request::Apply(apply) => apply.retry_of_ms_ago = ago_ms,
+        Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {}
     }
 }
 
-/// Converts the age of a first attempt for the wire, where 0 would mean that there was none.
-fn ago_ms(ago: Duration) -> u64 {
-    u64::try_from(ago.as_millis()).unwrap_or(u64::MAX).max(1)
+/// Decides which attempts of a write are marked as retries: those after one that may have been applied. A busy key
+/// may have to answer a marked one with `Uncertain`.
+struct RetryMarks {
+    first_sent: Instant,
+    may_have_applied: AtomicBool,
+}
+
+impl RetryMarks {
+    fn new(sent_before: Option<Instant>) -> RetryMarks {
+        let may_have_applied = AtomicBool::new(sent_before.is_some());
+        RetryMarks { first_sent: sent_before.unwrap_or_else(Instant::now), may_have_applied }
+    }
+
+    /// Returns the attempt's `retry_of_ms_ago`. It counts as applied in advance, because one that times out is dropped.
+    fn begin_attempt(&self) -> u64 {
+        if !self.may_have_applied.swap(true, Ordering::Relaxed) {
+            return 0;
+        }
+        u64::try_from(self.first_sent.elapsed().as_millis()).unwrap_or(u64::MAX).max(1)
+    }
+
+    fn end_attempt(&self, retry_of_ms_ago: u64, error: Option<&Error>) {
+        if error.is_some_and(|error| !retry::has_unknown_effect(error)) {
+            self.may_have_applied.store(retry_of_ms_ago > 0, Ordering::Relaxed);
+        }
+    }
 }

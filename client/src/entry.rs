@@ -91,8 +91,7 @@ pub enum Expiry {
     Never,
     /// The version expires at this Unix time, in milliseconds.
     AtMs(u64),
-    /// The node runs an earlier release that does not report expiry, or the entry has been written since it
-    /// was read.
+    /// The entry has been written since it was read.
     Unknown,
 }
 
@@ -153,11 +152,10 @@ pub struct Written {
     pub context: Context,
     /// The replicas that acknowledged the write.
     pub acks: v1::Acks,
-    /// How durably those replicas stored the write. `None` if the node runs an earlier release that does not
-    /// report it.
+    /// How durably those replicas stored the write. `None` if the reply does not say.
     pub durability: Option<v1::Durability>,
     /// The number of concurrent versions at the coordinator, including this one. More than 1 means that the
-    /// write raced with another; a delete has then left a version that its context did not cover.
+    /// key has siblings; a delete has then left a version that its context did not cover.
     pub siblings: u32,
     /// Why the plugin did not validate the value in time. The value is stored anyway, but a lattice merges it
     /// only after validation. Empty if the value was validated or the keyspace has no plugin.
@@ -179,14 +177,13 @@ impl Written {
 
     /// Returns the answer to the query of [`Keyspace::with_apply_query`](crate::Keyspace::with_apply_query).
     ///
-    /// It is `None` without such a query, if the node runs an earlier release, or if the answers of a batch exceed
-    /// its reply.
+    /// It is `None` without such a query, or if the answers of a batch exceed its reply.
     pub fn answer(&self) -> Option<&v1::QueryAnswer> {
         self.context.details()?.answer.as_ref()
     }
 
-    /// Returns whether this operation was applied after reading fewer than R primaries. A removal may then have left
-    /// earlier additions of other clients.
+    /// Returns whether this operation was applied after reading fewer than R primaries. Its answer may then lack
+    /// earlier writes. A removal without a context fails instead.
     pub fn missed_read_quorum(&self) -> bool {
         self.context.details().is_some_and(|details| details.missed_read_quorum)
     }
@@ -249,7 +246,6 @@ pub struct Entry {
     pub(crate) acks: v1::Acks,
     pub(crate) report: Option<Box<v1::MergeReport>>,
     pub(crate) merges_at_write: bool,
-    pub(crate) accepts_reruns: bool,
     pub(crate) is_atomic: bool,
     /// The last write, if it was uncertain or dropped, and its value (`None` for a delete).
     pub(crate) uncertain: Option<(Uncertain, Option<Bytes>)>,

@@ -5,7 +5,7 @@ use crate::{
     revision::Revision, uncertain::PendingWrite,
 };
 use bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::{
     ops::RangeInclusive,
     time::{Duration, SystemTime},

@@ -13,6 +13,7 @@ use crate::{
     settings::Settings,
     tls::Tls,
     token::{Channel, ClientHeaders, Token},
+    write_times::WriteTimes,
 };
 use bytes::{Bytes, BytesMut};
 use merganser_proto::v1::{
@@ -35,6 +36,7 @@ use tonic::{
 
 /// The largest message that this client accepts, including batches. Larger replies are streamed.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 80 << 20;
+pub(crate) const TOO_OLD: &str = "the node is too old for this client; upgrade the cluster first";
 /// The limit on the total size of the values in a streamed reply.
 const STREAMED_BYTES_MAX: usize = 256 << 20;
 /// How long a node is tried last after it has failed.
@@ -228,10 +230,10 @@ impl Link {
         };
         let mut was_late = false;
         let is_operation = matches!(request, Request::Apply(_));
-        while let Some(until) = until_of(&mut request) {
+        while let Some(times) = WriteTimes::of(&mut request) {
             let may_fail_over =
                 move |time: NodeTime| !was_late && (!is_operation || time.cancels_duplicate_operations);
-            *until = Some(self.write_deadline(deadline, may_fail_over).await?);
+            times.set(self.write_deadline(deadline, may_fail_over).await?, deadline);
             match (self.send(request.clone(), traceparent).await, &mut request) {
                 // The node has restarted since it reported its clock, or needs longer to store the write.
                 (Err(Error::Late), _) if !was_late => {
@@ -256,7 +258,8 @@ impl Link {
         let mut base = patch.base.take();
         let mut was_late = false;
         loop {
-            patch.until = Some(self.write_deadline(deadline, move |_| !was_late).await?);
+            let until = self.write_deadline(deadline, move |_| !was_late).await?;
+            WriteTimes::of_patch(&mut patch).set(until, deadline);
             let reply = self.kv().patch(traced(patch.clone(), traceparent)).await;
             match reply.map_err(|status| self.error(&status)) {
                 Err(Error::Late) if !was_late => {
@@ -280,8 +283,16 @@ impl Link {
         let time = tokio::time::timeout_at(deadline, self.time()).await;
         let time =
             time.unwrap_or_else(|_| Err(self.not_sent(&Status::unavailable("no response in time"))))?;
+        if !time.heeds_store_by {
+            self.forget_time().await;
+            return Err(Error::Unavailable {
+                node: self.address.to_string(),
+                reason: TOO_OLD.into(),
+                sent: false,
+            });
+        }
         let mut until = time.uptime_at(deadline);
-        let can_be_limited = may_fail_over(time) && time.heeds_store_by && !time.is_stale();
+        let can_be_limited = may_fail_over(time) && !time.is_stale();
         if let Some(store_by) = health::store_by(can_be_limited) {
             until.store_by_ms = time.uptime_at(store_by).running_ms;
         }
@@ -305,7 +316,7 @@ impl Link {
     /// Returns whether the node has said that attempts of such a write at several nodes count once.
     pub(crate) fn cancels_duplicates(&self, is_operation: bool) -> bool {
         let time = *self.last_time.lock();
-        time.is_some_and(|time| time.heeds_store_by && (!is_operation || time.cancels_duplicate_operations))
+        time.is_some_and(|time| !is_operation || time.cancels_duplicate_operations)
     }
 
     /// Discards the cached clock so that it is fetched again.
@@ -483,16 +494,6 @@ pub(crate) fn traced<T>(message: T, traceparent: &str) -> tonic::Request<T> {
         request.metadata_mut().insert("traceparent", value);
     }
     request
-}
-
-/// Returns the deadline field of a write. Reads have none.
-pub(crate) fn until_of(request: &mut Request) -> Option<&mut Option<v1::Moment>> {
-    match request {
-        Request::Put(put) => Some(&mut put.until),
-        Request::Delete(delete) => Some(&mut delete.until),
-        Request::Apply(apply) => Some(&mut apply.until),
-        Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => None,
-    }
 }
 
 /// Returns whether the node rejected the reply as too large for one message.

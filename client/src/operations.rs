@@ -124,11 +124,6 @@ impl Admin {
         Ok(self.call_node(address, call).await?.findings)
     }
 
-    /// An alias of [`Admin::diagnose`].
-    pub async fn examine(&self, address: &str) -> Result<Vec<v1::Finding>, Error> {
-        self.diagnose(address).await
-    }
-
     async fn call_node<R, F>(
         &self,
         address: &str,

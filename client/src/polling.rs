@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use merganser_proto::v1::{self, scan_item::Outcome};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::{mem, ops::Range, sync::Arc, time::Duration};
 
 /// How long a node may hold a poll while nothing changes.
@@ -107,7 +107,8 @@ impl Poller {
         }
         // Without the item's context, the get could miss a write that only the polled node has yet.
         let at_least = Vec::from_iter(Some(item.context).filter(|context| !context.is_empty()));
-        let get = v1::GetRequest { at_least, ..keyspace.get_request(&key, v1::Want::Resolved) };
+        let get =
+            v1::GetRequest { at_least, session: None, ..keyspace.get_request(&key, v1::Want::Resolved) };
         let reply = keyspace.get_reply(&get, keyspace.timeout()).await?;
         Ok((key, v1::GetReply { acks: None, ..reply }))
     }

@@ -67,7 +67,8 @@ impl Shared {
                 link.record_result(true);
                 self.start_probing(link, Some(reason));
             }
-            Some(Error::NotServing { .. }) => {
+            // A node that reaches too few replicas may be on the small side of a network partition.
+            Some(Error::NotServing { .. } | Error::NotEnoughReplicas { .. }) => {
                 link.record_response();
                 link.record_result(true);
             }
@@ -75,8 +76,8 @@ impl Shared {
         }
     }
 
-    /// Demotes a node that had not responded, or reached too few replicas, when a later attempt at another
-    /// node succeeded. A node that had not responded may merely be far away.
+    /// Demotes a node that had not responded when a later attempt at another node succeeded. It may merely be far
+    /// away.
     pub(crate) fn demote(self: &Arc<Self>, address: &str) {
         let link = self.links.lock().get(address).cloned();
         if let Some(link) = link {

@@ -103,27 +103,14 @@ pub(crate) fn next(policy: &RetryPolicy, state: RetryState, error: &Error, jitte
 
 /// Returns whether another attempt may have a different result.
 pub(crate) fn is_retryable(error: &Error) -> bool {
-    use Error::{
-        ClockSkew, DiskFull, KeyTooHot, Late, NoMajority, NotEnoughReplicas, NotServing, Overloaded, Stale,
-        Unavailable, Uncertain, UnknownSeal,
+    let first_failure = RetryState {
+        attempts: 1,
+        candidate: 0,
+        candidates: 2,
+        remaining: Duration::MAX,
+        cancels_duplicates: false,
     };
-    is_internal(error)
-        || error.is_plugin_timeout()
-        || matches!(error, Uncertain(facts) if !facts.is_forgotten)
-        || matches!(
-            error,
-            Unavailable { .. }
-                | Late
-                | NotEnoughReplicas { .. }
-                | NoMajority { .. }
-                | NotServing { .. }
-                | Overloaded { .. }
-                | DiskFull { .. }
-                | ClockSkew { .. }
-                | KeyTooHot { .. }
-                | Stale { .. }
-                | UnknownSeal
-        )
+    next(&RetryPolicy::default(), first_failure, error, 0.0) != Step::GiveUp
 }
 
 /// Returns whether a write's attempt that failed with `error` may have taken effect.

@@ -6,7 +6,6 @@
 //! candidate is one that has responded before, if there is one, so that a request waits for at most one
 //! unreachable address.
 
-use crate::seeds::datacenter_of;
 use merganser_primitives::id::{KeyspaceId, NodeId};
 use merganser_primitives::ring::{self, Arcs, Ring, RingNode, Transition};
 use merganser_proto::v1;
@@ -84,7 +83,7 @@ impl Topology {
     }
 
     pub(crate) fn from_wire(reply: v1::TopologyReply) -> Topology {
-        let datacenter = datacenter_of(&reply).to_owned();
+        let datacenter = reply.datacenter.clone();
         let others = reply
             .others
             .into_iter()

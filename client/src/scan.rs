@@ -158,8 +158,8 @@ impl Scan {
     /// Fetches one page of entries. `from` is the previous page's [`Page::next`], or `None` for the first
     /// page.
     ///
-    /// An item is an error if a get of its key would fail now. In a session, a partition scan reflects
-    /// everything that was previously read or written through the session.
+    /// An item is an error if a get of its key would fail now. With [`Keyspace::with_session`], a partition scan
+    /// reflects everything that was previously read or written through the session.
     pub async fn page(&self, from: Option<Bytes>) -> Result<Page<Result<Entry, Error>>, Error> {
         let page = self.fetch_values(from).await?;
         let keys = page.items.iter().map(whole_key).collect::<Result<Vec<_>, _>>()?;
@@ -186,7 +186,7 @@ impl Scan {
     pub async fn page_of_values(&self, from: Option<Bytes>) -> Result<Page<Result<ScanValue, Error>>, Error> {
         let whole = |entry: Result<Entry, Error>| entry.map(|entry| ScanValue::Entry(Box::new(entry)));
         // A session needs the contexts to check the page.
-        if self.keyspace.session().is_some() {
+        if self.keyspace.session().includes_reads {
             let page = self.page(from).await?;
             return Ok(Page { items: page.items.into_iter().map(whole).collect(), next: page.next });
         }
@@ -219,20 +219,20 @@ impl Scan {
     /// contains.
     fn known_in_session(&self, keys: &[Bytes], page: &v1::ScanReply) -> Vec<Bytes> {
         let partition = &self.request.key;
-        let Some(session) =
-            self.keyspace.session().filter(|_| !partition.is_empty() && self.request.query.is_none())
-        else {
+        let (session, keyspace) = (self.keyspace.session(), self.keyspace.name());
+        if !session.includes_reads || partition.is_empty() || self.request.query.is_some() {
             return Vec::new();
-        };
+        }
         let range = SortRange { from: page.sort_from.clone(), to: page.sort_to.clone() };
         let shown: HashMap<&Bytes, &Bytes> =
             keys.iter().zip(&page.items).filter_map(key_and_context).collect();
-        let mut known = session.keys(|key| {
+        let mut known = session.keys(keyspace, |key| {
             let (of, sort) = key::parts(key);
             of == partition && range.holds(sort)
         });
         known.retain(|key| {
-            shown.get(key).is_none_or(|shown| session.known(key).iter().any(|it| it != *shown))
+            let contexts = session.known(keyspace, key).unwrap_or_default().contexts;
+            shown.get(key).is_none_or(|shown| contexts.iter().any(|it| it != *shown))
         });
         known
     }

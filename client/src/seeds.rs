@@ -5,11 +5,6 @@
 use merganser_proto::v1;
 use std::{collections::HashMap, sync::Arc};
 
-/// Returns the datacenter of the node that sent `reply`.
-pub(crate) fn datacenter_of(reply: &v1::TopologyReply) -> &str {
-    if reply.datacenter.is_empty() { "default" } else { &reply.datacenter }
-}
-
 /// The addresses that a client was given.
 pub(crate) struct Seeds {
     all: Vec<Arc<str>>,
@@ -45,8 +40,8 @@ impl Seeds {
     /// Records the topology that the node at `address` sent. If the node is in another datacenter, returns
     /// the name of the client's as the error.
     pub(crate) fn record(&mut self, address: &Arc<str>, reply: &v1::TopologyReply) -> Result<(), String> {
-        let local = self.datacenter.get_or_insert_with(|| datacenter_of(reply).to_owned());
-        let is_local = local == datacenter_of(reply);
+        let local = self.datacenter.get_or_insert_with(|| reply.datacenter.clone());
+        let is_local = *local == reply.datacenter;
         self.must_report |= !is_local || !reply.others.is_empty();
         if self.all.contains(address) {
             self.is_local.insert(Arc::clone(address), is_local);

@@ -18,7 +18,7 @@ fn record(seeds: &mut Seeds, address: &str, datacenter: &str, others: &[&str]) -
 #[test]
 fn seeds_must_report_once_the_cluster_has_a_second_datacenter() {
     let mut seeds = seeds(None);
-    record(&mut seeds, "a", "", &[]).unwrap();
+    record(&mut seeds, "a", "default", &[]).unwrap();
     assert_eq!((seeds.usable().join(" "), seeds.unreported().count()), ("a b c".into(), 0));
     record(&mut seeds, "a", "default", &["us"]).unwrap();
     assert_eq!((seeds.usable().join(" "), seeds.unreported().count()), ("a".into(), 2));

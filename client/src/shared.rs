@@ -2,10 +2,10 @@
 
 use crate::{
     error::Error, hedge::Hedge, limiter::Limiter, link::Link, observed::Observed, routing::Topology,
-    seeds::Seeds, settings::Settings,
+    seeds::Seeds, session::Session, settings::Settings,
 };
 use parking_lot::{Mutex, RwLock};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::HashMap,
     sync::{
@@ -29,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) hedge: Hedge,
     pub(crate) limiter: Arc<Limiter>,
     pub(crate) observed: Observed,
+    /// The session of all handles that have none of their own.
+    pub(crate) session: Arc<Session>,
     follower: Mutex<Option<AbortHandle>>,
     /// The task that probes members that have never responded; see `reach`.
     pub(crate) search: Mutex<Option<AbortHandle>>,
@@ -36,7 +38,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(settings: Settings, seeds: Vec<Arc<str>>) -> Shared {
-        let mut random = settings.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64);
+        let mut random = settings.seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let client_id = random.random();
         Shared {
             hedge: Hedge::new(settings.hedge_after),
@@ -45,6 +47,7 @@ impl Shared {
             settings,
             links: Mutex::default(),
             observed: Observed::default(),
+            session: Arc::new(Session::of_writes()),
             topology: RwLock::new(Arc::new(Topology::empty())),
             random: Mutex::new(random),
             client_id,

@@ -22,7 +22,9 @@ impl Tls {
     pub fn read(dir: impl AsRef<Path>) -> Result<Tls, Error> {
         let read = |name: &str| {
             let path = dir.as_ref().join(name);
-            let pem = merganser_text::read_pem(&path).and_then(|pem| check(name, &pem).map(|()| pem));
+            let pem = crate::text::read(&path)
+                .map(String::into_bytes)
+                .and_then(|pem| check(name, &pem).map(|()| pem));
             pem.map_err(|error| (error.kind(), invalid(&path, &error)))
         };
         let authority = read(AUTHORITY).map_err(|(_, error)| error)?;
@@ -37,7 +39,7 @@ impl Tls {
     /// Creates a configuration from PEM data: the authority's certificate and, optionally, the client's own
     /// certificate and private key.
     pub fn from_pem(authority: &[u8], own: Option<(&[u8], &[u8])>) -> Tls {
-        let pem = merganser_text::decode_pem;
+        let pem = crate::text::decode;
         let config = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem(authority)));
         Tls(match own {
             Some((certificate, key)) => config.identity(Identity::from_pem(pem(certificate), pem(key))),

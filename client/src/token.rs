@@ -25,7 +25,7 @@ pub struct Token(MetadataValue<Ascii>);
 impl Token {
     /// Parses an access token, ignoring surrounding whitespace.
     pub fn new(text: &str) -> Result<Token, Error> {
-        let text = text.trim_start_matches(merganser_text::MARK).trim();
+        let text = text.trim_start_matches(crate::text::MARK).trim();
         let is_valid =
             !text.is_empty() && text.len() <= TOKEN_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic());
         let value = is_valid.then(|| MetadataValue::try_from(format!("Bearer {text}")).ok()).flatten();
@@ -39,7 +39,7 @@ impl Token {
     pub fn read(file: impl AsRef<Path>) -> Result<Token, Error> {
         let file = file.as_ref();
         let in_file = |problem: &dyn fmt::Display| invalid(&format!("{}: {problem}", file.display()));
-        let text = merganser_text::read(file, merganser_text::SMALL_FILE_BYTES_MAX);
+        let text = crate::text::read(file);
         Token::new(&text.map_err(|error| in_file(&error))?)
             .map_err(|_| in_file(&"the file must hold one token, as `merganser user add` prints it"))
     }

@@ -9,7 +9,6 @@ use crate::{
     error::Error,
     link::Link,
     routing::Topology,
-    seeds::datacenter_of,
     shared::Shared,
 };
 use futures::future::{join_all, select_ok};
@@ -97,7 +96,7 @@ async fn subscribe_in(
 ) -> Result<(v1::TopologyReply, Subscription), Error> {
     let Some(listed) = remote.others.iter().find(|other| other.name == local) else {
         let others = remote.others.iter().map(|other| other.name.clone());
-        let mut known: Vec<String> = others.chain([datacenter_of(remote).to_owned()]).collect();
+        let mut known: Vec<String> = others.chain([remote.datacenter.clone()]).collect();
         known.sort();
         return Err(Error::UnknownDatacenter { datacenter: local.to_owned(), known });
     };

@@ -1,6 +1,6 @@
 //! The data of a write whose outcome is unknown. `outcome` has the methods that retry and check it.
 
-use crate::{context::Context, keyspace_ref::KeyspaceRef};
+use crate::{basis::basis_of, context::Context, keyspace_ref::KeyspaceRef};
 use bytes::Bytes;
 use merganser_primitives::id::{Dot, RequestId};
 use merganser_proto::v1::{PatchRequest, pipeline_request::Request};
@@ -58,6 +58,18 @@ pub(crate) enum WriteRequest {
 }
 
 impl WriteRequest {
+    /// Returns the contexts of this write that the context of its reply covers.
+    pub(crate) fn covered(&self) -> Vec<Bytes> {
+        match self {
+            WriteRequest::Plain(request) => basis_of(request),
+            // A patch with a chosen id may repeat one that came before the writes of its session.
+            WriteRequest::Patch(PatchRequest { session: Some(session), may_be_retry: false, .. }) => {
+                session.contexts.clone()
+            }
+            WriteRequest::Patch(_) => Vec::new(),
+        }
+    }
+
     /// Returns the key and the request id, or `None` for a read.
     pub(crate) fn key_and_id(&self) -> Option<(&Bytes, &Bytes)> {
         match self {

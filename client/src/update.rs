@@ -12,7 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use merganser_proto::v1::{self, pipeline_request::Request, put_request::UpdateRun};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -52,7 +52,7 @@ impl Keyspace {
     /// If another write comes in between, `change` is called again with the new values. In a keyspace that
     /// merges at write, that happens only if both changed the same part of the value; see also
     /// [`Keyspace::with_conditional_updates`]. After 100 rounds this fails with [`Error::Changed`]; the timeout
-    /// applies to each request. Like [`Keyspace::put_if_unchanged`], it is exact only in an atomic keyspace.
+    /// applies to each request. Like [`Keyspace::put_if_unchanged`], it needs a majority of the key's primaries.
     ///
     /// If a put has had an unknown effect and a later round fails, even in `change`, that put is resent with its
     /// check. Unless it succeeds, the result is [`Error::Uncertain`]. After a duplicate, read the key before
@@ -102,7 +102,7 @@ impl Keyspace {
                 Round::Edit(value) => match entry.put_edit(value, earlier.as_deref()).await {
                     Err(Error::Uncertain(facts)) => {
                         let was_rerun = earlier.take().is_some();
-                        let may_rerun = facts.is_changed && (was_rerun || entry.accepts_reruns);
+                        let may_rerun = facts.is_changed && (was_rerun || entry.merges_at_write);
                         if !may_rerun {
                             return Err(Error::Uncertain(facts).into());
                         }
@@ -167,8 +167,8 @@ impl Entry {
         self.write(Request::Put(put), Some(value)).await
     }
 
-    /// Deletes all versions in this entry. Any other version stays, such as the result of a merged put;
-    /// [`Written::siblings`] is then above 1.
+    /// Deletes all versions in this entry. Any other version stays, and [`Written::siblings`] is then above 1.
+    /// If a document has been edited since it was read, the delete fails with [`Error::Changed`].
     pub async fn delete(&mut self) -> Result<Written, Error> {
         self.settle().await?;
         let delete = self.keyspace().delete_request(&self.key, Basis::Context(&self.context));
@@ -250,7 +250,7 @@ impl Entry {
         if let Some((_, id)) = pending.and_then(|pending| pending.request.key_and_id()) {
             put.request_id.clone_from(id);
             put.set_update_run(UpdateRun::Rerun);
-        } else if self.accepts_reruns {
+        } else if self.merges_at_write {
             put.set_update_run(UpdateRun::First);
         }
         let first_sent = pending.map(|pending| pending.first_sent);

@@ -67,13 +67,15 @@ async fn a_request_goes_straight_to_the_primary_of_its_key() {
 }
 
 #[tokio::test]
-async fn a_node_that_reaches_too_few_replicas_is_asked_last_once_another_has_succeeded() {
+async fn a_node_that_reaches_too_few_replicas_is_asked_last() {
     let refused = || Answer::Plain(Code::InvalidArgument);
+    let broken = || Answer::Plain(Code::Internal);
     let rows = [
         ("the other node succeeds", vec![few()], vec![], 1, "other"),
+        ("the other node refuses the request", vec![few()], vec![refused()], 1, "other"),
         ("the other node also reaches too few", vec![few()], vec![few()], 1, "primary"),
-        ("an error does not restore the rank", vec![few(), refused()], vec![few()], 2, "other"),
-        ("a success restores the rank", vec![few()], vec![few()], 2, "primary"),
+        ("an error does not restore the rank", vec![few(), refused()], vec![broken()], 2, "other"),
+        ("a success restores the rank", vec![few()], vec![broken()], 2, "primary"),
     ];
     for (why, of_primary, of_other, gets, expected) in rows {
         let mut nodes = nodes(["a", "b"]).await;
@@ -510,7 +512,7 @@ async fn a_scan_in_a_session_gets_what_the_session_knows_better() {
         [pair("1"), pair("15"), pair("2"), pair("3")]
     );
     let got = node.seen().into_iter().skip(before).filter_map(|asked| match asked {
-        Asked::Get(get) => Some((get.key, get.at_least.len())),
+        Asked::Get(get) => Some((get.key, get.session.unwrap_or_default().contexts.len())),
         _ => None,
     });
     assert_eq!(got.collect::<Vec<_>>(), [(pair("1"), 2), (pair("15"), 1), (pair("2"), 2), (pair("3"), 1)]);
@@ -528,8 +530,8 @@ async fn a_session_asks_for_what_it_has_seen_and_nobody_else_does() {
     carts.batch_get(["ben", "ada"]).await.remove(1).unwrap();
     carts.with_session().get("ada").await.unwrap();
     let asked = node.seen().into_iter().filter_map(|asked| match asked {
-        Asked::Get(get) => Some(get.at_least),
-        Asked::Query(query) => Some(query.at_least),
+        Asked::Get(get) => Some(get.session.unwrap_or_default().contexts),
+        Asked::Query(query) => Some(query.session.unwrap_or_default().contexts),
         _ => None,
     });
     let expected: [&[&str]; 7] = [&[], &["a-2", "a-3"], &["a-4"], &[], &["a-5"], &[], &[]];
@@ -551,7 +553,7 @@ async fn a_stale_get_brings_what_there_is_and_the_session_goes_on_asking_for_mor
     assert_eq!((missing.len(), found.value().unwrap()), (1, Some(&Bytes::from("found"))));
     carts.get("ada").await.unwrap();
     let Some(Asked::Get(last)) = node.seen().pop() else { panic!("the last request is a get") };
-    assert!(last.at_least.iter().any(|context| context == written.context.as_bytes()));
+    assert!(last.session.unwrap().contexts.iter().any(|context| context == written.context.as_bytes()));
 }
 
 #[tokio::test]

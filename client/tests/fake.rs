@@ -89,6 +89,7 @@ pub(crate) fn topology(nodes: impl Iterator<Item = (&'static str, String)>) -> v
     let keyspace = v1::TopologyKeyspace { name: "carts".into(), n: 1, id: 4 };
     v1::TopologyReply {
         layout_version: 3,
+        datacenter: "default".into(),
         nodes: nodes.collect(),
         keyspaces: vec![keyspace],
         ..Default::default()
@@ -271,7 +272,11 @@ impl kv_server::Kv for Node {
 
     async fn now(&self, _: Request<v1::NowRequest>) -> Result<Response<v1::NowReply>, Status> {
         self.inner.now_calls.fetch_add(1, Ordering::Relaxed);
-        Ok(Response::new(v1::NowReply { moment: Some(*self.inner.now.lock()), ..Default::default() }))
+        Ok(Response::new(v1::NowReply {
+            moment: Some(*self.inner.now.lock()),
+            heeds_store_by: true,
+            ..Default::default()
+        }))
     }
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetReply>, Status> {

@@ -73,7 +73,7 @@ func TestOnlyAConclusiveRetryEndsUncertainty(t *testing.T) {
 	}
 }
 
-func TestABatchMarksItsRetries(t *testing.T) {
+func TestABatchDoesNotMarkTheRetryOfARefusedWrite(t *testing.T) {
 	node := &fakeNode{}
 	retries := node.failPuts()
 	batch := node.connect(t).Batch()
@@ -81,7 +81,7 @@ func TestABatchMarksItsRetries(t *testing.T) {
 	if err := batch.Send(t.Context())[0].Err; err != nil {
 		t.Fatal(err)
 	}
-	if got := retries(); !slices.Equal(got, []bool{true}) {
+	if got := retries(); !slices.Equal(got, []bool{false}) {
 		t.Errorf("retries: %v", got)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"strconv"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -45,30 +44,11 @@ func (k *Keyspace) BatchGet(ctx context.Context, keys ...string) []Result[*Entry
 		}
 		return distribute(part, reply.GetItems(), func(i int, reply *pb.GetReply) { gets[i].reply = reply })
 	}
-	// A missing key is checked at once, because the retry of another key may take all the time.
-	ended := make(chan *batchItem, len(items))
-	go func() {
-		defer close(ended)
-		k.client.runBatch(ctx, reading, items, send, func(item *batchItem) { ended <- item })
-	}()
+	k.client.runBatch(ctx, reading, items, send)
 	results := make([]Result[*Entry], len(keys))
-	slots := make(chan struct{}, maxRetriesInFlight)
-	var checks sync.WaitGroup
-	for item := range ended {
-		g, result := gets[item.index], &results[item.index]
-		if item.err != nil || !isDoubtful(g.reply) {
-			result.Value, result.Err = g.finish(ctx, item.err)
-			continue
-		}
-		slots <- struct{}{}
-		checks.Go(func() {
-			defer func() { <-slots }()
-			ctx, cancel := context.WithDeadline(ctx, item.deadline)
-			defer cancel()
-			result.Value, result.Err = g.finish(ctx, nil)
-		})
+	for i, g := range gets {
+		results[i].Value, results[i].Err = g.finish(items[i].err)
 	}
-	checks.Wait()
 	return results
 }
 
@@ -146,7 +126,7 @@ func (b *Batch) Send(ctx context.Context) []Result[*Written] {
 			}
 		}
 		return err
-	}, func(*batchItem) {})
+	})
 	results := make([]Result[*Written], len(writes))
 	for i, w := range writes {
 		results[i].Value, results[i].Err = w.finish(items[i].err)
@@ -174,18 +154,10 @@ type batchItem struct {
 	size  int
 	send  func(attempt) *Error // sends the item alone
 	err   *Error
-	// deadline is that of the item's part.
-	deadline time.Time
 }
 
-// runBatch sends the valid items in parts, each once, and retries those that fail one by one. It calls end for
-// each item as soon as that has its outcome.
-func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, send func(attempt, []*batchItem) *Error, end func(*batchItem)) {
-	for _, item := range items {
-		if item.err != nil {
-			end(item)
-		}
-	}
+// runBatch sends the valid items in parts, each once, and retries those that fail one by one.
+func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, send func(attempt, []*batchItem) *Error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, "merganser-max-reply-bytes", strconv.Itoa(maxReplyBytes))
 	slots := make(chan struct{}, maxRetriesInFlight)
 	for _, part := range split(items) {
@@ -193,12 +165,10 @@ func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, se
 		partErr := first.try(ctx, func(a attempt) *Error { return send(a, part) })
 		var retries sync.WaitGroup
 		for _, item := range part {
-			item.deadline = first.deadline
 			if partErr != nil {
 				item.err = new(*partErr)
 			}
 			if item.err == nil {
-				end(item)
 				continue
 			}
 			node := first.nodes[first.node]
@@ -215,7 +185,6 @@ func (c *Client) runBatch(ctx context.Context, mode mode, items []*batchItem, se
 					item.err = alone.try(ctx, item.send)
 				}
 				item.err = alone.retry(ctx, item.err, item.send)
-				end(item)
 			})
 		}
 		retries.Wait()

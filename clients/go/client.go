@@ -40,6 +40,7 @@ type Client struct {
 	router   router
 	limiter  *limiter
 	observed observed
+	session  session
 	located  bool // whether Connect has found a node of the client's datacenter
 	idPrefix [8]byte
 	sequence atomic.Uint64
@@ -51,7 +52,7 @@ type Client struct {
 // only those in the datacenter of the first one that responds, and discovers no others, unless
 // [LocalDatacenter] is given. Without a TLS option, it uses plaintext.
 func Connect(ctx context.Context, addresses string, options ...Option) (*Client, error) {
-	c := &Client{settings: settings{
+	c := &Client{
 		timeout:        10 * time.Second,
 		attemptTimeout: 3 * time.Second,
 		maxAttempts:    10,
@@ -68,7 +69,7 @@ func Connect(ctx context.Context, addresses string, options ...Option) (*Client,
 				MinConnectTimeout: 2 * time.Second,
 			}),
 		},
-	}}
+	}
 	rand.Read(c.idPrefix[:])
 	for _, option := range options {
 		if err := option(&c.settings); err != nil {
@@ -132,7 +133,7 @@ func (c *Client) Close() error {
 }
 
 // nodesFor returns the nodes in the order in which to try them. A key always starts at the same healthy node,
-// which then recognizes its retries and refuses one of two racing conditional writes.
+// which then recognizes its retries.
 func (c *Client) nodesFor(key string) []*link {
 	if len(c.links) == 1 {
 		return c.links

@@ -29,25 +29,21 @@ type fakeNode struct {
 	value  []byte
 	onPut  func(context.Context, *pb.PutRequest) error
 	onWait func()
-	onGet  func(key string)
 
 	readRevision, putRevision []byte
 	merges                    bool
 }
 
 func (n *fakeNode) Now(context.Context, *pb.NowRequest) (*pb.NowReply, error) {
-	return &pb.NowReply{Moment: &pb.Moment{Session: 1}}, nil
+	return &pb.NowReply{Moment: &pb.Moment{Session: 1}, HeedsStoreBy: true}, nil
 }
 
-func (n *fakeNode) Get(_ context.Context, get *pb.GetRequest) (*pb.GetReply, error) {
-	if n.onGet != nil {
-		n.onGet(string(get.GetKey()))
-	}
+func (n *fakeNode) Get(context.Context, *pb.GetRequest) (*pb.GetReply, error) {
 	return &pb.GetReply{
 		State: pb.State_STATE_FOUND, Siblings: []*pb.Sibling{{Content: &pb.Sibling_Value{Value: n.value}}},
 		Context: []byte("read"), Resolution: &pb.Resolution{Kind: pb.Resolution_KIND_RESOLVED},
 		AcceptsBase: true, HeedsAtLeast: true, Revision: n.readRevision,
-		MergesAtWrite: n.merges, AcceptsReruns: n.merges,
+		MergesAtWrite: n.merges,
 	}, nil
 }
 
@@ -55,24 +51,9 @@ func (n *fakeNode) Put(ctx context.Context, put *pb.PutRequest) (*pb.WriteReply,
 	return &pb.WriteReply{Context: put.GetRequestId(), Revision: n.putRevision}, n.onPut(ctx, put)
 }
 
-// BatchGet answers as fallback replicas would that hold nothing, but fails for the key "retried".
-func (n *fakeNode) BatchGet(_ context.Context, batch *pb.BatchGetRequest) (*pb.BatchGetReply, error) {
-	missing := &pb.GetOutcome_Reply{Reply: &pb.GetReply{Acks: &pb.Acks{Sloppy: true}}}
-	reply := &pb.BatchGetReply{}
-	for _, get := range batch.GetItems() {
-		item := &pb.GetOutcome{Outcome: missing}
-		if string(get.GetKey()) == "retried" {
-			tooFew := &pb.Problem_NotEnoughReplicas{NotEnoughReplicas: &pb.NotEnoughReplicas{}}
-			item.Outcome = &pb.GetOutcome_Problem{Problem: &pb.Problem{Detail: tooFew}}
-		}
-		reply.Items = append(reply.Items, item)
-	}
-	return reply, nil
-}
-
 // BatchWrite refuses its one item, as a node would that has restarted.
 func (n *fakeNode) BatchWrite(context.Context, *pb.BatchWriteRequest) (*pb.BatchWriteReply, error) {
-	late := &pb.WriteOutcome_Problem{Problem: &pb.Problem{Detail: &pb.Problem_Late{Late: &pb.Late{}}}}
+	late := &pb.WriteOutcome_Problem{Problem: &pb.Problem{Detail: &pb.Problem_Late{Late: &pb.Late{}}, Retry: pb.Problem_RETRY_OTHER_NODE}}
 	return &pb.BatchWriteReply{Items: []*pb.WriteOutcome{{Outcome: late}}}, nil
 }
 
@@ -212,7 +193,7 @@ func TestGoroutinesShareAClientAndASession(t *testing.T) {
 	for range 100 {
 		ids[string((<-puts).GetRequestId())] = true
 	}
-	if known := len(carts.session.known("ada")); len(ids) != 100 || known == 0 || known > maxAtLeast {
+	if known := len(carts.session.known(keyName{carts.name, "ada"}).GetContexts()); len(ids) != 100 || known == 0 || known > maxSessionContexts {
 		t.Errorf("%d ids and %d contexts", len(ids), known)
 	}
 }
@@ -220,9 +201,9 @@ func TestGoroutinesShareAClientAndASession(t *testing.T) {
 func TestASessionForgetsOnlyOldKeys(t *testing.T) {
 	s := (&Keyspace{}).WithSession().session
 	for key := range 3 * sessionKeys {
-		s.record(fmt.Sprint(key), []byte("context"))
+		s.recordWrite(keyName{key: fmt.Sprint(key)}, nil, &Written{Context: []byte("context")})
 	}
-	if s.known("0") != nil || s.known(fmt.Sprint(2*sessionKeys)) == nil {
+	if s.known(keyName{key: "0"}) != nil || s.known(keyName{key: fmt.Sprint(2 * sessionKeys)}) == nil {
 		t.Error("the session has the wrong keys")
 	}
 }
@@ -320,13 +301,13 @@ func TestUntouchedFloatsKeepTheirDigits(t *testing.T) {
 	node := &fakeNode{value: []byte(`{"Fee": 1.50, "List": [1e2, 0.10000000000000001], "Rate": 0.123456789012}`)}
 	puts := node.recordPuts(0)
 	err := DocumentAt[prices](node.connect(t), "ada").Update(t.Context(), func(p *prices) error {
-		p.List, p.Fee = p.List[1:], 0.1
+		p.List, p.Fee = p.List[1:], 0.2
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := string((<-puts).GetValue()); got != `{"Fee":0.1,"List":[0.10000000000000001],"Rate":0.123456789012}` {
+	if got := string((<-puts).GetValue()); got != `{"Fee":0.2,"List":[0.10000000000000001],"Rate":0.123456789012}` {
 		t.Error(got)
 	}
 }

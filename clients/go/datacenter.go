@@ -44,7 +44,7 @@ func (c *Client) locate(ctx context.Context) *Error {
 		}); err != nil {
 			return err
 		}
-		c.datacenter = cmp.Or(c.datacenter, datacenterOf(reply))
+		c.datacenter = cmp.Or(c.datacenter, reply.GetDatacenter())
 		advertised := addressesByDatacenter(reply)
 		addresses, exists := advertised[c.datacenter]
 		if !exists {
@@ -99,7 +99,7 @@ func (c *Client) confirmSoon(node *link) {
 
 // recordLocation notes where a node is, and reports whether that is the client's datacenter.
 func (c *Client) recordLocation(node *link, reply *pb.TopologyReply) bool {
-	if datacenterOf(reply) != c.datacenter {
+	if reply.GetDatacenter() != c.datacenter {
 		node.location.CompareAndSwap(locationUnknown, locationRemote)
 		return false
 	}
@@ -126,14 +126,12 @@ func (a attempt) topology() (*pb.TopologyReply, *Error) {
 	return reply, nil
 }
 
-func datacenterOf(reply *pb.TopologyReply) string { return cmp.Or(reply.GetDatacenter(), "default") }
-
 func addressesByDatacenter(reply *pb.TopologyReply) map[string][]string {
 	var own []string
 	for _, node := range reply.GetNodes() {
 		own = append(own, node.GetClientAddress())
 	}
-	addresses := map[string][]string{datacenterOf(reply): own}
+	addresses := map[string][]string{reply.GetDatacenter(): own}
 	for _, other := range reply.GetOthers() {
 		addresses[other.GetName()] = other.GetClientAddresses()
 	}

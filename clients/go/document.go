@@ -3,8 +3,8 @@ package merganser
 import (
 	"context"
 	"errors"
-	"maps"
 	"reflect"
+	"strings"
 
 	pb "merganser.example/merganser/merganserv1"
 )
@@ -28,7 +28,7 @@ func DocumentAt[T any](keyspace *Keyspace, key string) Document[T] {
 
 // OnConflict returns a document whose updates pass siblings that the plugin could not merge to resolve. They store
 // its result, and then edit that. Without it, they fail with [ErrUnresolved]. Fields that T lacks are kept, each from
-// the first sibling that has it.
+// a sibling in which its object equals the result, or else from the first sibling that has it.
 func (d Document[T]) OnConflict(resolve func(siblings []T) (T, error)) Document[T] {
 	d.onConflict = &resolve
 	return d
@@ -56,9 +56,11 @@ func (d Document[T]) Get(ctx context.Context) (document T, err error) {
 // Update reads the document (the zero T if it is missing), lets edit change it, and writes it back. See
 // [Keyspace.Update] for when edit runs again, for its errors, and for the expiry and the content type.
 //
-// Untouched numbers keep all their digits, and fields that T lacks stay. For that, an edited element of an array is
-// recognized by its field "id", "key" or "name", or else by its position. Moving an object that has such fields to
-// another field or array fails with [ErrInvalidValue], because they would be lost.
+// Only what edit has changed in the encoding of T is written. The rest stays as it is stored, with the fields that T
+// lacks, the digits that a float cannot hold, nulls, and the values that a decoder replaces. An element of an array is
+// recognized by being unchanged, by its field "id", "key" or "name", or else by its position. If edit may have moved or
+// copied such data, or if it is unclear which element has it, the update fails with [ErrInvalidValue] and writes
+// nothing. Then add the missing fields to T, use json.Number or json.RawMessage, or call [Keyspace.Patch].
 func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
 	written, err := d.keyspace.update(ctx, d.key, "application/json", func(entry *Entry) (updateRound, error) {
 		if _, err := entry.Value(); errors.Is(err, ErrUnresolved) {
@@ -83,30 +85,27 @@ func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
 	return err
 }
 
-// rewrite decodes the stored values, and encodes what change makes of them. It restores what T could not hold.
+// rewrite decodes the stored values, and applies to them what change makes of them.
 func rewrite[T any](stored [][]byte, change func([]T) (T, error)) ([]byte, error) {
-	documents, sources, numbers := make([]T, len(stored)), make([]source, len(stored)), storedNumbers{}
+	documents, siblings := make([]T, len(stored)), make([]sibling, len(stored))
 	for i, value := range stored {
 		if err := decodeJSON(value, &documents[i]); err != nil {
 			return nil, err
 		}
-		sources[i] = newSource(value, &documents[i])
-		maps.Copy(numbers, numbersOf(value, &documents[i]))
+		before, err := encodeJSON(&documents[i])
+		if err != nil {
+			return nil, err
+		}
+		siblings[i] = sibling{strings.TrimPrefix(string(value), "\ufeff"), string(before)}
 	}
 	document, err := change(documents)
 	if err != nil {
 		return nil, err
 	}
-	edited, err := encodeJSON(&document)
+	after, err := encodeJSON(&document)
 	if err != nil {
 		return nil, err
 	}
-	restored := edited
-	for _, source := range sources {
-		restored = source.restore(restored)
-	}
-	if err := checkMoves(reflect.TypeFor[T](), sources, source{stored: restored, known: edited}); err != nil {
-		return nil, err
-	}
-	return numbers.restore(restored), nil
+	result, err := applyDifference(reflect.TypeFor[T](), siblings, string(after))
+	return []byte(result), err
 }

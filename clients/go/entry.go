@@ -33,7 +33,6 @@ type Entry struct {
 	found         bool
 	base          []byte
 	mergesAtWrite bool
-	acceptsReruns bool
 	atomic        bool
 	uncertain     *UncertainError // the last write, until it is confirmed
 	turns         *limiter
@@ -45,8 +44,7 @@ func (k *Keyspace) newEntry(key string, reply *pb.GetReply) (*Entry, error) {
 		Key: key, Siblings: reply.GetSiblings(), Context: reply.GetContext(), Resolution: reply.GetResolution(),
 		Acks: reply.GetAcks(), keyspace: k, found: reply.GetState() == pb.State_STATE_FOUND,
 		Revision: toRevision(reply.GetRevision()), mergesAtWrite: reply.GetMergesAtWrite(),
-		turns: newLimiter(1), mutex: new(sync.Mutex), acceptsReruns: reply.GetAcceptsReruns(),
-		atomic: reply.GetAtomic(),
+		turns: newLimiter(1), mutex: new(sync.Mutex), atomic: reply.GetAtomic(),
 	}
 	if e.found && len(e.Siblings) == 0 {
 		return nil, protocolError("the key is reported as found but has no value")
@@ -116,8 +114,8 @@ func (e *Entry) PutIfUnchanged(ctx context.Context, value []byte) (*Written, err
 	return e.inTurn(ctx, func(ctx context.Context) (*Written, error) { return e.put(ctx, value, basis) })
 }
 
-// Delete deletes the entry's versions. If the entry has no Context, it does nothing. Any other version stays, such as
-// the result of a merged put; Siblings in the result is then above 1.
+// Delete deletes the entry's versions. If the entry has no Context, it does nothing. Any other version stays, and
+// Siblings in the result is then above 1. If a document has been edited since it was read, Delete fails with ErrChanged.
 func (e *Entry) Delete(ctx context.Context) (*Written, error) {
 	return e.replace(ctx, func(ctx context.Context, basis Basis) (*Written, error) {
 		if len(basis.context) == 0 {

@@ -159,17 +159,16 @@ func fromProblem(problem *pb.Problem) *Error {
 		e.Code = ErrUnknownSeal
 	case detail != nil:
 		e.Code = Code(detail.Name())
-		e.unknownEffect = e.Code == ErrUncertain
 	default:
-		// There is no detail, or it is newer than this client. Follow the node's advice.
+		// There is no detail, or it is newer than this client.
 		e = fromCode(codes.Code(problem.GetCode()), problem.GetMessage())
 		e.Problem = problem
-		if problem.GetEffect() != pb.Problem_EFFECT_UNSPECIFIED {
-			e.unknownEffect = problem.GetEffect() != pb.Problem_EFFECT_NONE
-		}
 		if problem.GetRetry() > pb.Problem_RETRY_NO && codes.Code(problem.GetCode()) != codes.Internal {
 			e.Code = ErrUnavailable
 		}
+	}
+	if problem.GetEffect() != pb.Problem_EFFECT_UNSPECIFIED {
+		e.unknownEffect = problem.GetEffect() != pb.Problem_EFFECT_NONE
 	}
 	return e
 }

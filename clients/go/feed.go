@@ -74,7 +74,7 @@ func (k *Keyspace) Changes(ctx context.Context, feed Feed) iter.Seq2[FeedEvent, 
 	return func(yield func(FeedEvent, error) bool) {
 		c := &consumer{
 			// Any node can serve a feed. The place spreads the segments over the nodes.
-			poller: poller{keyspace: k, place: fmt.Sprint(k.name, feed.Segment)},
+			keyspace: k, place: fmt.Sprint(k.name, feed.Segment),
 			message: &pb.ChangesRequest{
 				Keyspace: k.name, Cursor: bytes.Clone(feed.Cursor), Query: k.queryField(),
 				Segment: feed.Segment, Segments: feed.Segments, Limit: feed.PageLimit, FromNow: feed.FromNow,

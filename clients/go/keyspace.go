@@ -47,7 +47,9 @@ type Keyspace struct {
 }
 
 // Keyspace returns a handle. Whether the keyspace exists is not checked until the first request.
-func (c *Client) Keyspace(name string) *Keyspace { return &Keyspace{client: c, name: name} }
+func (c *Client) Keyspace(name string) *Keyspace {
+	return &Keyspace{client: c, name: name, session: &c.session}
+}
 
 // Name returns the name of the keyspace.
 func (k *Keyspace) Name() string { return k.name }
@@ -103,8 +105,8 @@ func (k *Keyspace) WithRenewTTL(renew bool) *Keyspace {
 }
 
 // WithRequireReadQuorum returns a handle whose operations fail with [ErrNotEnoughReplicas] unless they can read R
-// primaries first. Otherwise the result of [Keyspace.Apply] has MissedReadQuorum, and a removal may have left earlier
-// additions of other clients.
+// primaries first, as a removal without a context always does. Otherwise the result of [Keyspace.Apply] has
+// MissedReadQuorum, and its answer may lack earlier writes.
 func (k *Keyspace) WithRequireReadQuorum(require bool) *Keyspace {
 	return k.with(func(k *Keyspace) { k.requireReadQuorum = require })
 }
@@ -178,14 +180,13 @@ func (k *Keyspace) refuseRequestID(what string) *Error {
 	return nil
 }
 
-// WithSession returns a handle with a new read-your-writes session, which its copies and entries share.
+// WithSession returns a handle with a session of its own, whose gets and queries also never go back.
 //
-// A get or query then reflects everything that was read or written through the session, even with the quorum
-// [One], or fails with [ErrStale]. The session remembers the last 8,192 keys. Scans do not take part. After the
-// keyspace is truncated or restored from a backup, one request fails with [ErrInvalidContext], and the session
-// starts afresh.
+// Any handle reads what its client has written. This one, with its copies and entries, remembers the last 8,192 keys
+// that were written or read through it. A read fails with [ErrStale] if no reachable replica is up to date. Scans do
+// not take part.
 func (k *Keyspace) WithSession() *Keyspace {
-	return k.with(func(k *Keyspace) { k.session = &session{young: map[string][][]byte{}} })
+	return k.with(func(k *Keyspace) { k.session = &session{includesReads: true} })
 }
 
 func (k *Keyspace) quorum(quorum Quorum) *pb.Quorum {

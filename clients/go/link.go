@@ -59,7 +59,7 @@ func (l *link) isFailing() bool {
 func (l *link) cancelsDuplicates(w *write) bool {
 	_, isOperation := w.message.(*pb.ApplyRequest)
 	reading := l.clock.Load()
-	return reading != nil && reading.heedsStoreBy && (!isOperation || reading.cancelsDuplicateOperations)
+	return reading != nil && (!isOperation || reading.cancelsDuplicateOperations)
 }
 
 // record notes the result of an attempt.
@@ -83,11 +83,15 @@ func (a attempt) until(mayFailOver, isOperation bool) (*pb.Moment, *Error) {
 			return nil, err
 		}
 	}
+	if !reading.heedsStoreBy {
+		a.node.clock.Store(nil)
+		return nil, errorf(ErrUnavailable, "the node is too old for this client; upgrade the cluster first")
+	}
 	until := &pb.Moment{Session: reading.moment.GetSession(), RunningMs: reading.uptimeAt(a.replyBy)}
 	if isOperation && !reading.cancelsDuplicateOperations {
 		mayFailOver = false
 	}
-	if storeBy, ok := a.monitor.storeBy(mayFailOver && reading.heedsStoreBy); ok {
+	if storeBy, ok := a.monitor.storeBy(mayFailOver); ok {
 		until.StoreByMs = reading.uptimeAt(storeBy)
 	}
 	// If the monitor has just left, the write has no early deadline, and gRPC might send it despite the cancellation.

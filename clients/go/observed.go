@@ -14,34 +14,34 @@ const (
 	maxObserved = 16
 )
 
-type observedKey struct{ keyspace, key string }
+type keyName struct{ keyspace, key string }
 
 // observed remembers the dots of operations. Later operations name them, so that a removal takes the client's own
 // additions even at a node that has yet to receive them.
 type observed struct {
 	mutex      sync.Mutex
-	young, old map[observedKey][]*pb.Dot // the lists are never changed in place
+	young, old map[keyName][]*pb.Dot // the lists are never changed in place
 }
 
-func (o *observed) dots(key observedKey) []*pb.Dot {
+func (o *observed) dots(key keyName) []*pb.Dot {
 	o.mutex.Lock()
 	defer o.mutex.Unlock()
 	return o.lookUp(key)
 }
 
-func (o *observed) lookUp(key observedKey) []*pb.Dot {
+func (o *observed) lookUp(key keyName) []*pb.Dot {
 	if dots, ok := o.young[key]; ok {
 		return dots
 	}
 	return o.old[key]
 }
 
-func (o *observed) record(key observedKey, dot *pb.Dot) {
+func (o *observed) record(key keyName, dot *pb.Dot) {
 	o.mutex.Lock()
 	defer o.mutex.Unlock()
 	dots := latestDots(o.lookUp(key), []*pb.Dot{dot})
 	if o.young == nil || len(o.young) >= observedKeys {
-		o.old, o.young = o.young, map[observedKey][]*pb.Dot{}
+		o.old, o.young = o.young, map[keyName][]*pb.Dot{}
 	}
 	o.young[key] = dots
 }

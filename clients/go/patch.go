@@ -24,15 +24,23 @@ func (k *Keyspace) MergePatch(ctx context.Context, key string, patch []byte, bas
 }
 
 func (k *Keyspace) newPatch(key string, patch []byte, format pb.PatchRequest_Format, basis Basis) *write {
-	// The reply's context replaces none in a session.
+	// The reply's context does not replace that of the basis in a session.
 	w := k.newWrite(key, patch, Basis{})
 	if basis.absent {
 		w.invalid = errorf(ErrContextRequired, "a conditional patch needs the context of a document")
 	}
+	var session *pb.Session
+	if len(basis.context) == 0 && len(basis.unchangedSince) == 0 {
+		session = k.session.known(keyName{k.name, key})
+	}
+	// A patch with a chosen id may repeat one that came before these writes.
+	if k.requestID == nil {
+		w.replaced = session.GetContexts()
+	}
 	w.message = &pb.PatchRequest{
 		Keyspace: k.name, Key: []byte(key), Patch: patch, Format: format, RequestId: w.id, Write: k.quorum(k.write),
 		Context: basis.context, IfUnchangedSince: basis.unchangedSince, Base: basis.base, TtlMs: k.ttlMs,
-		MayBeRetry: k.requestID != nil,
+		MayBeRetry: k.requestID != nil, Session: session,
 	}
 	return w
 }

@@ -71,8 +71,9 @@ func (p *poller) read(ctx context.Context, item *pb.ScanItem) (string, *pb.GetRe
 		return key, reply, nil
 	}
 	g := k.newGet(key, pb.Want_WANT_RESOLVED)
+	g.message.Session = nil
 	// Without the item's context, the get could miss a write that only the polled node has yet.
-	if g.message.AtLeast = nil; len(item.GetContext()) > 0 {
+	if len(item.GetContext()) > 0 {
 		g.message.AtLeast = [][]byte{item.GetContext()}
 	}
 	if err := k.client.newRequest(ctx, reading, key).run(ctx, g.send); err != nil {

@@ -37,7 +37,7 @@ func (k *Keyspace) get(ctx context.Context, key string, want pb.Want) (*Entry, e
 		}
 		k.client.limiter.replies.record(k.name, size)
 	}
-	return g.finish(ctx, err)
+	return g.finish(err)
 }
 
 // get is one get, alone or in a batch.
@@ -51,7 +51,7 @@ type get struct {
 }
 
 func (k *Keyspace) newGet(key string, want pb.Want) *get {
-	message := &pb.GetRequest{Keyspace: k.name, Key: []byte(key), Read: k.quorum(k.read), Want: want, AtLeast: k.session.known(key)}
+	message := &pb.GetRequest{Keyspace: k.name, Key: []byte(key), Read: k.quorum(k.read), Want: want, Session: k.session.known(keyName{k.name, key})}
 	return &get{keyspace: k, key: key, message: message}
 }
 
@@ -60,7 +60,7 @@ func (g *get) send(a attempt) (err *Error) {
 	if g.reply, err = pipelined(a, a.node.kv.Get, g.message, (*pb.PipelineReply).GetGet); err.isReplyTooLarge() {
 		err = g.stream(a)
 	}
-	if resolution := g.reply.GetResolution(); err == nil && isTimeout(resolution.GetCause(), resolution.GetReason()) {
+	if err == nil && g.reply.GetResolution().GetCause() == pb.Unresolved_CAUSE_TIMED_OUT {
 		g.unmerged = g.reply
 		return fromProblem(&pb.Problem{Detail: &pb.Problem_Unresolved{Unresolved: &pb.Unresolved{Cause: pb.Unresolved_CAUSE_TIMED_OUT}}})
 	}
@@ -113,24 +113,14 @@ func (g *get) stream(a attempt) *Error {
 }
 
 // finish returns the result of a get whose attempts ended with err.
-func (g *get) finish(ctx context.Context, err *Error) (*Entry, error) {
-	if err == nil {
-		g.reply, err = checkMissing(ctx, g.keyspace, g.key, g.reply, func(a attempt) (*pb.GetReply, *Error) {
-			g.message.Read = onePrimary
-			err := g.send(a)
-			return g.reply, err
-		})
-	}
+func (g *get) finish(err *Error) (*Entry, error) {
 	if err != nil && g.unmerged != nil && !errors.Is(err, context.Canceled) {
 		g.reply, err = g.unmerged, nil
 	}
-	if err == nil {
-		err = g.keyspace.session.recordRead(g.key, g.reply.GetContext(), g.message.GetAtLeast(), g.reply.GetHeedsAtLeast())
-	}
 	if err != nil {
-		g.keyspace.session.recordFailure(g.key, err, g.message.GetAtLeast()...)
 		return nil, err
 	}
+	g.keyspace.session.recordRead(keyName{g.keyspace.name, g.key}, g.message.GetSession(), g.reply.GetContext())
 	return g.keyspace.newEntry(g.key, g.reply)
 }
 
@@ -141,7 +131,7 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	message := &pb.QueryRequest{Keyspace: k.name, Key: []byte(key), Path: path, Read: k.quorum(k.read), AtLeast: k.session.known(key)}
+	message := &pb.QueryRequest{Keyspace: k.name, Key: []byte(key), Path: path, Read: k.quorum(k.read), Session: k.session.known(keyName{k.name, key})}
 	ctx, cancel := k.client.withExplicitTimeout(ctx)
 	defer cancel()
 	var reply *pb.QueryReply
@@ -152,22 +142,13 @@ func (k *Keyspace) Query(ctx context.Context, key string, path []byte) ([]byte, 
 	})
 	if err == nil {
 		k.client.limiter.replies.record(k.name, len(reply.GetResult()))
-		reply, err = checkMissing(ctx, k, key, reply, func(a attempt) (*pb.QueryReply, *Error) {
-			message.Read, message.TimeoutMs = onePrimary, a.timeoutMs()
-			return unary(a, a.node.kv.Query, message)
-		})
-	}
-	if err == nil {
-		err = k.session.recordRead(key, reply.GetContext(), message.GetAtLeast(), reply.GetHeedsAtLeast())
-	}
-	if err == nil {
+		k.session.recordRead(keyName{k.name, key}, message.GetSession(), reply.GetContext())
 		err = checkResolved(reply.GetResolution())
 	}
 	if err == nil && reply.GetState() != pb.State_STATE_FOUND {
 		err = notFound(key)
 	}
 	if err != nil {
-		k.session.recordFailure(key, err, message.GetAtLeast()...)
 		return nil, err
 	}
 	return reply.GetResult(), nil

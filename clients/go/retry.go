@@ -2,22 +2,23 @@ package merganser
 
 import (
 	"errors"
-	"math"
+	"slices"
 	"time"
 
 	pb "merganser.example/merganser/merganserv1"
 )
 
-// The retry policy. It does no I/O; the tables in clients/conformance define it.
+// The retry policy. The node advises whether and where to retry, and the tables in clients/conformance define when.
 
 const (
 	firstPause = 20 * time.Millisecond
 	maxPause   = time.Second
-	// releasedTimeoutReason is how nodes before release 0.1.4 report that a plugin's time ran out.
-	releasedTimeoutReason = "no answer before the request's deadline"
 	// With less time left than minSlowAttempt, the attempt that the plugin outlasted already had about all of it.
 	minSlowAttempt = time.Second
 )
+
+// lastingFailures will not pass within a request's timeout, so each node is tried only once.
+var lastingFailures = []Code{ErrServer, ErrDiskFull, ErrClockSkew, ErrStale, ErrUnknownSeal}
 
 // retryState is the state of a request after an attempt has failed.
 type retryState struct {
@@ -28,57 +29,32 @@ type retryState struct {
 
 // next returns where and when to retry after err, if at all. jitter is between 0 and 1.
 func (s retryState) next(err *Error, jitter float64) (node int, after time.Duration, retry bool) {
-	// Another node may be healthy, so most failures do not back off until each has been tried once.
 	firstRound := s.attempts < s.nodes
 	node, after = (s.node+1)%s.nodes, pause(s.attempts, jitter)
-	switch err.Code {
-	case ErrUnavailable, ErrLate, ErrNotServing:
-		if firstRound {
-			after = 0
-		}
-	case ErrServer, ErrDiskFull, ErrClockSkew, ErrStale, ErrUnknownSeal:
-		// These are local to one node, and waiting there does not help.
-		if !firstRound {
-			return 0, 0, false
-		}
-		after = 0
-	case ErrNotEnoughReplicas:
-		// One node may be partitioned. If a second one reaches too few replicas, they are probably down.
-		if firstRound && s.attempts == 1 {
-			after = 0
-		}
-	case ErrNoMajority:
-	case ErrUncertain:
-		if err.isForgotten() {
-			return 0, 0, false
-		}
+	switch {
+	case err.isPluginTimeout():
+		return s.node, 0, s.attempts < s.maxAttempts && s.remaining >= minSlowAttempt
+	case !err.isRetryable(), !firstRound && slices.Contains(lastingFailures, err.Code):
+		return 0, 0, false
+	case err.advice() == pb.Problem_RETRY_SAME_NODE:
 		// The same node recognizes the request id, but may be cut off from its peers.
 		if !err.cancelsDuplicates || err.Problem.GetUncertain().GetCause() != pb.Uncertain_CAUSE_UNACKNOWLEDGED {
 			node = s.node
 		}
-	case ErrOverloaded, ErrKeyTooHot:
+	case err.Code == ErrOverloaded, err.Code == ErrKeyTooHot:
 		after = max(after, err.retryAfter())
-	case ErrUnresolved:
-		if !err.isPluginTimeout() || s.remaining < minSlowAttempt {
-			return 0, 0, false
-		}
-		node, after = s.node, 0
-	default:
-		return 0, 0, false
+	case err.Code == ErrNoMajority, err.Code == ErrNotEnoughReplicas && s.attempts > 1:
+		// One node may be partitioned. If a second one reaches too few replicas, they are probably down.
+	case firstRound:
+		// Another node may be healthy, so do not back off until each has been tried once.
+		after = 0
 	}
 	return node, after, s.attempts < s.maxAttempts && after < s.remaining
 }
 
 // isPluginTimeout reports whether an attempt ran out of time while the plugin was at work.
 func (e *Error) isPluginTimeout() bool {
-	return isTimeout(e.Problem.GetUnresolved().GetCause(), e.Problem.GetUnresolved().GetReason())
-}
-
-func isTimeout(cause pb.Unresolved_Cause, reason string) bool {
-	if cause == pb.Unresolved_CAUSE_UNSPECIFIED {
-		return reason == releasedTimeoutReason
-	}
-	return cause == pb.Unresolved_CAUSE_TIMED_OUT
+	return e.Problem.GetUnresolved().GetCause() == pb.Unresolved_CAUSE_TIMED_OUT
 }
 
 // isForgotten reports whether the key no longer shows if an earlier attempt took effect.
@@ -86,11 +62,21 @@ func (e *Error) isForgotten() bool {
 	return e.Problem.GetUncertain().GetCause() == pb.Uncertain_CAUSE_FORGOTTEN
 }
 
-// isRetryable reports whether another attempt may have a different result.
-func (e *Error) isRetryable() bool {
-	_, _, retry := retryState{attempts: 1, maxAttempts: 2, nodes: 2, remaining: math.MaxInt64}.next(e, 0)
-	return retry
+// advice returns where to retry: what the node has said, or else the default for a failure that arose here.
+func (e *Error) advice() pb.Problem_Retry {
+	switch {
+	case e.Problem.GetRetry() != pb.Problem_RETRY_UNSPECIFIED:
+		return e.Problem.GetRetry()
+	case e.Code == ErrUncertain, e.isPluginTimeout():
+		return pb.Problem_RETRY_SAME_NODE
+	case e.Code == ErrUnavailable, e.Code == ErrServer:
+		return pb.Problem_RETRY_OTHER_NODE
+	}
+	return pb.Problem_RETRY_NO
 }
+
+// isRetryable reports whether another attempt may have a different result.
+func (e *Error) isRetryable() bool { return e.advice() != pb.Problem_RETRY_NO }
 
 // isTransient reports whether a call has failed, and its last attempt for a reason that may pass.
 func isTransient(err error) bool {

@@ -66,7 +66,7 @@ func (c Counter) AddAndGet(ctx context.Context, amount int64) (total int64, err 
 	case err != nil:
 		return 0, err
 	case written.GetAnswer() == nil:
-		return 0, protocolError("the amount was added, but a node of an earlier release returns no total")
+		return 0, protocolError("the amount was added, but the reply has no total")
 	case written.GetAnswer().GetState() != pb.State_STATE_FOUND:
 		return 0, nil // Only a retry can find that the counter has expired since.
 	}

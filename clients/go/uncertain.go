@@ -29,7 +29,7 @@ func (u *UncertainError) Unwrap() error { return u.err }
 func (u *UncertainError) Forgotten() bool { return u.err.isForgotten() }
 
 // Retry sends the write again with the same check and request id, so that a node that knows of it does not apply it
-// twice. If it fails, the write is still uncertain, except that an atomic keyspace may answer [ErrChanged]: then
+// twice. If it fails, the write is still uncertain, except that a conditional one may get [ErrChanged]: then
 // no attempt took effect. If the write was made through an [Entry], success updates that entry.
 func (u *UncertainError) Retry(ctx context.Context) (_ *Written, err error) {
 	ctx, cancel := u.write.keyspace.client.withExplicitTimeout(ctx)

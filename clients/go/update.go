@@ -29,7 +29,7 @@ type updateRound struct {
 // If the key changed in between, it starts again. In a keyspace that merges at write, that happens only if both
 // changed the same part of the value; see [Keyspace.WithConditionalUpdates]. After 100 rounds it fails with
 // [ErrChanged]. The client's timeout applies to each request, and the deadline of ctx to all together. Like
-// [IfUnchanged], it is exact only in an atomic keyspace.
+// [IfUnchanged], it needs a majority of the key's primaries.
 //
 // If a put has had an unknown effect and a later round fails, even in change, that put is resent with its check.
 // Unless it succeeds, the result is an [UncertainError]. After a duplicate, read the key before the next put, because
@@ -112,10 +112,10 @@ func (k *Keyspace) runRounds(ctx context.Context, key, defaultContentType string
 func (e *Entry) basisOfEdit() Basis {
 	switch conditional := e.keyspace.conditionalUpdates; {
 	case conditional == nil && e.mergesAtWrite && e.base != nil:
-		return Basis{context: e.Context, refuseOverlap: true, mayRerun: e.acceptsReruns}
+		return Basis{context: e.Context, refuseOverlap: true, mayRerun: true}
 	case conditional == nil || *conditional:
 		basis := IfUnchanged(e.Context)
-		basis.mayRerun = e.acceptsReruns
+		basis.mayRerun = e.mergesAtWrite
 		return basis
 	default:
 		return Replacing(e.Context)
@@ -132,9 +132,7 @@ func (e *Entry) keepMetadata(defaultContentType string) {
 			continue
 		}
 		types = append(types, sibling.GetContentType())
-		if sibling.ExpiresAtMs != nil {
-			expiries = append(expiries, sibling.GetExpiresAtMs())
-		}
+		expiries = append(expiries, sibling.GetExpiresAtMs())
 	}
 	commonType := ""
 	if len(slices.Compact(types)) == 1 {
@@ -148,8 +146,5 @@ func (e *Entry) keepMetadata(defaultContentType string) {
 		e.keyspace = e.keyspace.WithTTL(0)
 		return
 	}
-	latest := slices.Max(expiries)
-	// Nodes of earlier releases know only the TTL, which depends on the client's clock.
-	e.keyspace = e.keyspace.WithTTL(max(time.Until(time.UnixMilli(int64(latest))), time.Millisecond))
-	e.keyspace.expiresAtMs = &latest
+	e.keyspace.expiresAtMs = new(slices.Max(expiries))
 }

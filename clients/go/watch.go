@@ -32,7 +32,7 @@ func (k *Keyspace) WatchPartition(ctx context.Context, keys Range, cursor []byte
 func (k *Keyspace) watch(ctx context.Context, message *pb.WatchRequest) iter.Seq2[Event, error] {
 	message.Keyspace, message.Read, message.Query = k.name, k.quorum(k.read), k.queryField()
 	return func(yield func(Event, error) bool) {
-		w := &watcher{poller: poller{keyspace: k, place: string(message.Key)}, message: proto.CloneOf(message)}
+		w := &watcher{keyspace: k, place: string(message.Key), message: proto.CloneOf(message)}
 		w.emit = func(event Event) bool { return yield(event, nil) }
 		if err := w.run(ctx); err != nil {
 			yield(Event{}, err)

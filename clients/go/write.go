@@ -13,7 +13,7 @@ import (
 const maxPutBytes = 2<<20 - 1<<10
 
 // Written describes a successful write. Its Context is the basis for the next write of the key, and Siblings
-// above 1 means that the write raced with another. In an atomic keyspace, [RevisionOf] returns its fencing token.
+// above 1 means that the key has concurrent versions. In an atomic keyspace, [RevisionOf] returns its fencing token.
 //
 // Merge is set if the write was merged with others, and says what that discarded. Context then stands for the value
 // that was sent, so further puts need no read. A conditional write or a delete does.
@@ -41,13 +41,13 @@ func Replacing(context []byte) Basis { return Basis{context: context, replacesNo
 func Blind() Basis { return Basis{blind: true} }
 
 // IfUnchanged is like [Replacing], but fails with [ErrChanged] if the key has a version that the context does
-// not cover. That is exact in an atomic keyspace. Elsewhere, two such writes may both succeed during a failure or
-// in two datacenters.
+// not cover. Of two such writes that race, at most one succeeds. The check needs a majority of the key's primaries,
+// and otherwise fails with [ErrNotEnoughReplicas].
 func IfUnchanged(context []byte) Basis {
 	return Basis{unchangedSince: context, absent: len(context) == 0}
 }
 
-// IfAbsent makes a put fail with [ErrChanged] if the key has a value. It is as exact as [IfUnchanged].
+// IfAbsent makes a put fail with [ErrChanged] if the key has a value. Like [IfUnchanged], it needs a majority.
 func IfAbsent() Basis { return Basis{absent: true} }
 
 // WithBase adds the value that was read together with the context, so that a three-way plugin has the common
@@ -80,7 +80,7 @@ type write struct {
 	key       string
 	id        []byte
 	message   proto.Message // a PutRequest, PatchRequest, DeleteRequest or ApplyRequest
-	replaced  []byte        // the context that the reply's context covers
+	replaced  [][]byte      // the contexts that the reply's context covers
 	invalid   *Error        // why the write cannot be sent
 	size      int           // of the value, patch or operation
 	firstSent time.Time
@@ -90,10 +90,8 @@ type write struct {
 }
 
 func (k *Keyspace) newWrite(key string, value []byte, basis Basis) *write {
-	w := &write{keyspace: k, key: key, size: len(value), id: k.nextRequestID(), replaced: basis.context, invalid: checkKey(key)}
-	if len(basis.unchangedSince) > 0 {
-		w.replaced = basis.unchangedSince
-	}
+	w := &write{keyspace: k, key: key, size: len(value), id: k.nextRequestID(), invalid: checkKey(key)}
+	w.replaced = [][]byte{basis.context, basis.unchangedSince}
 	if len(w.id) != requestIDBytes {
 		w.invalid = errorf(ErrInvalidArgument, "the request id must have %d bytes, not %d", requestIDBytes, len(w.id))
 	}
@@ -141,7 +139,7 @@ func (k *Keyspace) newApply(key string, operation []byte) *write {
 	w.message = &pb.ApplyRequest{
 		Keyspace: k.name, Key: []byte(key), Op: operation, RequestId: w.id, Write: k.quorum(k.write),
 		TtlMs: k.ttlMs, ExtendTtl: k.extendTTL, Query: k.queryField(), MayBeRetry: k.requestID != nil,
-		RequireReadQuorum: k.requireReadQuorum, Observed: k.observedAnd(k.client.observed.dots(observedKey{k.name, key})),
+		RequireReadQuorum: k.requireReadQuorum, Observed: k.observedAnd(k.client.observed.dots(keyName{k.name, key})),
 	}
 	return w
 }
@@ -156,14 +154,13 @@ func (w *write) run(ctx context.Context) (*Written, error) {
 func (w *write) send(a attempt) *Error {
 	// The node usually has the base, so it is withheld until the node asks for it.
 	if field := w.baseOnDemand(); field != nil && *field != nil {
-		base, firstSent := *field, w.firstSent
+		base := *field
 		*field = nil
 		err := w.sendInTime(a)
 		*field = base
 		if err == nil || err.Code != ErrBaseNeeded {
 			return err
 		}
-		w.firstSent = firstSent // Supplying the base is no retry.
 	}
 	return w.sendInTime(a)
 }
@@ -212,13 +209,15 @@ func (w *write) sendOnce(a attempt, mayFailOver bool) *Error {
 	return err
 }
 
-// stamp sets the fields that differ between attempts. A retry tells when the first attempt was sent, so that
-// it cannot overwrite later writes in an lww keyspace, or take effect twice in an atomic one.
+// stamp sets the fields that differ between attempts. After an attempt that may have been applied, a retry tells
+// when the first was sent, so that it cannot take effect twice. A refused attempt does not count, because a busy
+// key may have to answer a marked retry with ErrUncertain.
 func (w *write) stamp(a attempt, until *pb.Moment) {
 	var agoMs uint64
+	put, _ := w.message.(*pb.PutRequest)
 	if w.firstSent.IsZero() {
 		w.firstSent = time.Now()
-	} else {
+	} else if a.isUncertain || put.GetUpdateRun() == pb.PutRequest_UPDATE_RUN_RERUN {
 		agoMs = uint64(max(time.Since(w.firstSent).Milliseconds(), 1))
 	}
 	switch message := w.message.(type) {
@@ -229,11 +228,7 @@ func (w *write) stamp(a attempt, until *pb.Moment) {
 	case *pb.DeleteRequest:
 		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs
 	case *pb.ApplyRequest:
-		message.TimeoutMs, message.Until = a.timeoutMs(), until
-		// A key remembers a limited number of marked operations, so only one that may have been applied is marked.
-		if a.isUncertain {
-			message.RetryOfMsAgo = agoMs
-		}
+		message.TimeoutMs, message.Until, message.RetryOfMsAgo = a.timeoutMs(), until, agoMs
 	}
 }
 
@@ -241,9 +236,9 @@ func (w *write) stamp(a attempt, until *pb.Moment) {
 func (w *write) finish(err *Error) (*Written, error) {
 	switch {
 	case err == nil:
-		w.keyspace.session.record(w.key, w.reply.GetContext(), w.replaced)
+		w.keyspace.session.recordWrite(keyName{w.keyspace.name, w.key}, w.replaced, w.reply)
 		if _, ok := w.message.(*pb.ApplyRequest); ok {
-			w.keyspace.client.observed.record(observedKey{w.keyspace.name, w.key}, w.reply.GetDot())
+			w.keyspace.client.observed.record(keyName{w.keyspace.name, w.key}, w.reply.GetDot())
 		}
 		if w.onSuccess != nil {
 			w.onSuccess(w.reply)
@@ -252,7 +247,6 @@ func (w *write) finish(err *Error) (*Written, error) {
 	case err.Code == ErrUncertain:
 		return nil, &UncertainError{RequestID: w.id, Dot: err.Problem.GetUncertain().GetDot(), err: err, write: w.clone()}
 	default:
-		w.keyspace.session.recordFailure(w.key, err, w.replaced)
 		return nil, err
 	}
 }

@@ -6,14 +6,13 @@
 //! every message and write. They do not measure CPU time or memory.
 
 use crate::base::ring::PlanVersion;
-use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::storage_key;
 use crate::model::version::codec;
 use crate::protocol::event::{Effect, Event, WriteOp};
 use crate::protocol::message::Message;
 use crate::runtime::step::Fixture;
 use crate::scenario::Cluster;
-use crate::services::anti_entropy::Exchange;
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -177,21 +176,4 @@ fn a_keyspace_that_the_peer_does_not_know_is_not_proven_though_it_is_empty_here(
     cluster.run();
     let proven = proven(&mut cluster, 0);
     assert!(proven.len() == 200 && !proven.contains("new"), "{}", proven.len());
-}
-
-#[test]
-fn a_node_of_the_earlier_release_is_asked_for_roots_as_ever() {
-    for is_asker in [true, false] {
-        let mut cluster = cluster(200);
-        if is_asker {
-            cluster.nodes[0].node_services.config.protocol = Protocol::OLDEST;
-        } else {
-            let (peer, boot_id) = (cluster.id(1), cluster.nodes[1].membership.boot_id());
-            assert!(cluster.nodes[0].may_link(peer, boot_id, Protocol::OLDEST).is_ok());
-        }
-        cluster.exchanges.clear();
-        round(&mut cluster);
-        assert!(!cluster.exchanges.iter().any(|exchange| matches!(exchange, Exchange::All { .. })));
-        assert_eq!(proven(&mut cluster, 0).len(), 200);
-    }
 }

@@ -6,10 +6,9 @@
 
 use crate::Node;
 use crate::base::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
-use crate::base::mutant::Mutant;
 use crate::base::ring::{Datacenter, RingNode, VNODES_DEFAULT};
 use crate::model::boot;
-use crate::model::catalog::{Change, PluginEntry, PluginRef, Policy, Revision, Settings};
+use crate::model::catalog::{Change, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings};
 use crate::model::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
 use crate::model::config::{Config, Member};
 use crate::model::layout::{Decree, Ledger};
@@ -34,6 +33,11 @@ const BEGIN: Millis = Millis(1_000_000);
 pub(crate) const UNION: PluginHash = PluginHash([1; 32]);
 pub(crate) const JOIN: PluginHash = PluginHash([2; 32]);
 pub(crate) const PLAIN: PluginHash = PluginHash([3; 32]);
+/// A module of an earlier release, which [`JOIN`] has replaced.
+pub(crate) const REPLACED_JOIN: PluginHash = PluginHash([22; 32]);
+/// The plugin `changed` as this release, the previous one, and an earlier one have it.
+pub(crate) const CHANGED: [PluginHash; 3] =
+    [PluginHash([23; 32]), PluginHash([24; 32]), PluginHash([25; 32])];
 const THREE_WAY: PluginHash = PluginHash([33; 32]);
 
 /// What the mock plugin does with a call: answer it, or hang.
@@ -61,7 +65,6 @@ pub(crate) struct Cluster {
     /// Selects, by receiver and content, the messages that are delayed until [`Cluster::release`].
     pub(crate) holds: fn(usize, &Message) -> bool,
     pub(crate) held: Vec<(usize, Event)>,
-    mutant: Option<Mutant>,
     /// Nodes that receive no events, because they are dead or paused.
     pub(crate) stopped: BTreeSet<usize>,
     members: Vec<Member>,
@@ -158,7 +161,6 @@ impl Cluster {
             blocked_links: BTreeSet::new(),
             holds: |_, _| false,
             held: Vec::new(),
-            mutant: None,
             hung_disks: BTreeSet::new(),
             stopped: BTreeSet::new(),
             members,
@@ -225,14 +227,19 @@ impl Cluster {
         config.invited_at = self.invited_at.get(&node).copied();
         config.address = format!("{}:7401", member.name);
         config.collect_period_ms = 200;
-        config.mutant = self.mutant;
         config.built_in_compiled = self.built_in_compiled;
         config.built_in = vec![
             plugin(UNION, "union", World::Resolver),
             plugin(JOIN, "join", World::ReplicatedType),
             plugin(PLAIN, "plain", World::Lattice),
             plugin(THREE_WAY, "three-way", World::ThreeWay),
+            plugin(CHANGED[0], "changed", World::Resolver),
         ];
+        config.interim = vec![plugin(CHANGED[1], "changed", World::Resolver)];
+        for replaced in &CHANGED[1..] {
+            config.replaced.insert(*replaced, PluginRef { name: "changed".into(), hash: CHANGED[0] });
+        }
+        config.replaced.insert(REPLACED_JOIN, PluginRef { name: "join".into(), hash: JOIN });
         Node::new(config, identity, ledger, self.boots)
     }
 
@@ -315,6 +322,26 @@ impl Cluster {
         self.nodes[node] = self.process(node);
         self.start(node);
         self.run();
+    }
+
+    /// Limits a node to this protocol, and reconnects its links.
+    pub(crate) fn speaks(&mut self, node: usize, protocol: Protocol) {
+        self.nodes[node].node_services.config.protocol = protocol;
+        let (id, boot_id) = (self.id(node), self.nodes[node].uptime().boot_id);
+        for other in (0..self.nodes.len()).filter(|other| *other != node) {
+            self.link(node, other, false);
+            self.run();
+            assert!(self.nodes[other].may_link(id, boot_id, protocol).is_ok());
+            self.link(node, other, true);
+            self.run();
+        }
+    }
+
+    /// Creates three nodes, one of which speaks only the last release's protocol.
+    pub(crate) fn unfinalized() -> Cluster {
+        let mut cluster = Cluster::new(3);
+        cluster.speaks(2, Protocol::OLDEST);
+        cluster
     }
 
     /// Shuts a node down cleanly.
@@ -418,12 +445,6 @@ impl Cluster {
 
     pub(crate) fn index(&self, id: NodeId) -> usize {
         self.members.iter().position(|member| member.ring.id == id).unwrap()
-    }
-
-    /// Enables a mutant on all nodes, also after their restarts.
-    pub(crate) fn set_mutant(&mut self, mutant: Option<Mutant>) {
-        self.mutant = mutant;
-        self.nodes.iter_mut().for_each(|node| node.node_services.config.mutant = mutant);
     }
 
     /// Delivers the delayed messages, and delays no more.
@@ -780,7 +801,7 @@ impl Cluster {
 }
 
 /// A primary does not leave such a retry to the first primary.
-pub(crate) const LATE_RETRY: Option<u64> = Some(60_000);
+pub(crate) const LATE_RETRY: Option<u64> = Some(2_000);
 
 /// A plugin override that fails all joins.
 pub(crate) fn no_joins(call: &PluginCall) -> Option<MockReply> {

@@ -51,8 +51,7 @@ func run(ctx context.Context) error {
 	// An increment counts once, however often it is retried.
 	hits := db.Keyspace("hits").Counter("home")
 	err = hits.Add(ctx, 1)
-	var uncertain *merganser.UncertainError
-	if errors.As(err, &uncertain) {
+	if uncertain, ok := errors.AsType[*merganser.UncertainError](err); ok {
 		_, err = uncertain.Retry(ctx)
 	}
 	if err != nil {

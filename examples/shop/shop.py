@@ -6,11 +6,9 @@ import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import merganser
-
-T = TypeVar("T")
 
 KEYSPACES = {
     "store-users": "atomic",  # name -> email address
@@ -161,7 +159,7 @@ def parse(value: bytes | None) -> dict[str, Any]:
     return dict(json.loads(value or "{}"))
 
 
-def repeat(call: Callable[..., T], *arguments: object, seconds: float = 120) -> T:
+def repeat[T](call: Callable[..., T], *arguments: object, seconds: float = 120) -> T:
     """Calls a method of the shop until it has an answer, like a buyer who presses the button again."""
     deadline = time.monotonic() + seconds
     while True:

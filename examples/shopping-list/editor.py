@@ -31,7 +31,7 @@ class Copy:
 def from_document(document: Any) -> dict[str, int]:
     try:
         return {str(item["name"]): int(item["quantity"]) for item in document["items"]}
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise ValueError("a shopping list must have `items` with a name and a quantity") from None
 
 
@@ -53,7 +53,7 @@ def load(file: Path) -> Copy:
         copy.items = dict(copy.items)
     except FileNotFoundError:
         return Copy()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ValueError(f"{file} is not a file of this editor") from None
     return copy
 

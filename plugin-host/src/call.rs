@@ -404,3 +404,12 @@ pub struct Stats {
     /// Wall time, including instantiation but not the wait for a free slot.
     pub micros: u64,
 }
+
+impl std::ops::AddAssign for Stats {
+    /// Adds a later call. The memory is that of the larger one.
+    fn add_assign(&mut self, later: Stats) {
+        self.fuel += later.fuel;
+        self.micros += later.micros;
+        self.memory_bytes = self.memory_bytes.max(later.memory_bytes);
+    }
+}

@@ -8,7 +8,6 @@ use crate::bindings::exports::merganser::plugin::operations::{Operation, Span};
 use crate::bindings::merganser::plugin::types::{
     Content, Dot, Kept, KeyInfo, Rejection, RejectionKind as WitRejectionKind, Sibling, Stamp, Verdict,
 };
-use crate::built_in::Convention;
 use crate::call::{self, Answer, RejectionKind};
 
 pub(crate) fn key(key: &call::KeyInfo) -> KeyInfo<'_> {
@@ -21,17 +20,6 @@ pub(crate) fn dot((actor, counter): (u64, u64)) -> Dot {
 
 pub(crate) fn spans(spans: &[call::Span]) -> Vec<Span> {
     spans.iter().map(|&call::Span { actor, after, upto }| Span { actor, after, upto }).collect()
-}
-
-/// Converts the client's context, for [`operation`] to borrow.
-pub(crate) fn seen(operation: &call::Operation, convention: Option<Convention>) -> Option<Vec<Span>> {
-    let mut seen = spans(operation.seen.as_ref()?);
-    if convention == Some(Convention::SwappedSpans) {
-        for span in &operation.attempt.unseen {
-            seen.push(Span { actor: span.actor, after: span.upto, upto: span.after });
-        }
-    }
-    Some(seen)
 }
 
 pub(crate) fn operation<'a>(operation: &'a call::Operation, seen: Option<&'a [Span]>) -> Operation<'a> {

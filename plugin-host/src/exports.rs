@@ -11,8 +11,7 @@ use wasmtime::component::{
 };
 
 use crate::bindings::merganser::plugin::types::{Description, Kept, Rejection, Verdict};
-use crate::built_in::Convention;
-use crate::call::{Answer, Attempt, Call, RejectionKind};
+use crate::call::{Answer, Attempt, Call};
 use crate::convert;
 use crate::error::Error;
 use crate::plugin::World;
@@ -81,7 +80,6 @@ type Function = Option<ComponentExportIndex>;
 pub(crate) struct Exports {
     pub(crate) world: World,
     pub(crate) revision: Revision,
-    pub(crate) convention: Option<Convention>,
     describe: Function,
     validate: Function,
     generate: Function,
@@ -127,7 +125,6 @@ impl Exports {
         Ok(Exports {
             world,
             revision,
-            convention: None,
             describe: Some(describe),
             validate: index("plugin", "validate")?,
             generate: index("plugin", "generate")?,
@@ -150,8 +147,7 @@ impl Exports {
     }
 
     pub(crate) fn checks_size(&self) -> bool {
-        matches!(self.world, World::Lattice | World::ReplicatedType)
-            && (self.fits.is_some() || self.convention == Some(Convention::FitsQuery))
+        matches!(self.world, World::Lattice | World::ReplicatedType) && self.fits.is_some()
     }
 }
 
@@ -232,12 +228,6 @@ impl Running<'_> {
                     self.call(exports.fingerprint, (key, &state[..]))?;
                 Ok(answer.map_or_else(convert::rejected, |print| Answer::Fingerprint(print.map(Bytes::from))))
             }
-            Call::Fits { state, .. } if exports.convention == Some(Convention::FitsQuery) => {
-                Ok(match convert::value(self.call(exports.query, (key, &state[..], &b"?fits"[..]))?) {
-                    too_large @ Answer::Rejected { kind: RejectionKind::TooLarge, .. } => too_large,
-                    _ => Answer::Valid,
-                })
-            }
             Call::Fits { .. } if exports.fits.is_none() => Ok(Answer::Valid),
             Call::Fits { state, .. } => {
                 let answer: Result<(), Rejection> = self.call(exports.fits, (key, &state[..]))?;
@@ -245,7 +235,7 @@ impl Running<'_> {
             }
             Call::Apply { state, operation, .. } => {
                 self.set_attempt(&operation.attempt)?;
-                let seen = convert::seen(operation, exports.convention);
+                let seen = operation.seen.as_deref().map(convert::spans);
                 let (state, operation) = (state.as_deref(), convert::operation(operation, seen.as_deref()));
                 let answer = match exports.revision {
                     Revision::First => {

@@ -27,6 +27,7 @@ mod engine;
 mod error;
 mod exports;
 mod failed_inputs;
+mod function_names;
 mod host;
 mod imports;
 mod journal;
@@ -40,9 +41,10 @@ mod report;
 mod revision;
 mod sandbox;
 mod text;
+pub mod validation;
 
 pub use breaker::{Breaker, BreakerOptions, Change, Permit};
-pub use built_in::{BuiltIn, TEMPLATE_CART, built_in, built_in_of_0_1_0};
+pub use built_in::{BuiltIn, TEMPLATE_CART, built_in, built_in_of_0_1_0, embedded, find_embedded, interim};
 pub use call::{
     Answer, Attempt, Base, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Span, Stats,
 };

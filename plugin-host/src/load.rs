@@ -6,18 +6,21 @@
 //! wasm32-unknown-unknown`, are wrapped here, so that authors need no tool besides the compiler. There is no
 //! WASI adapter: a module that imports a clock or files is rejected with the name of the import.
 
+use std::convert::identity;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use wasmparser::Payload;
+use wasm_encoder::{Encode as _, Section as _};
+use wasmparser::{KnownCustom, Payload};
 use wasmtime::Engine;
 use wasmtime::component::{Component, InstancePre, Linker};
 use wit_component::StringEncoding;
 
 use crate::error::Error;
 use crate::exports::{ATTEMPTS, Exports, REPORTING, SIZE_CHECK, interface_name, world_of};
+use crate::function_names;
 use crate::imports;
 use crate::log_rate::LogRate;
 use crate::plugin::World;
@@ -177,7 +180,7 @@ pub(crate) fn embed_metadata(
             package = wit.push_str("extended.wit", &extended)?;
         }
         let world = wit.select_world(&[package], Some(name))?;
-        wit_component::embed_component_metadata(module, &wit, world, StringEncoding::UTF8)
+        wit_component::embed_component_metadata(module, &wit, world, StringEncoding::UTF8, false)
     };
     embed().map_err(malformed)
 }
@@ -202,19 +205,17 @@ fn strip_module(module: &[u8]) -> Result<(Vec<u8>, Vec<String>), Error> {
                     exports.push(export.map_err(malformed)?.name.to_owned());
                 }
             }
-            Payload::CustomSection(custom) if custom.name() != "name" => continue,
+            Payload::CustomSection(custom) => {
+                if let KnownCustom::Name(names) = custom.as_known() {
+                    function_names::sorted(names, identity).append_to(&mut bare);
+                }
+                continue;
+            }
             _ => {}
         }
         if let Some((id, range)) = payload.as_section() {
             bare.push(id);
-            let contents = range.clone();
-            let mut length = contents.len();
-            while length >= 0x80 {
-                bare.push(length as u8 | 0x80);
-                length >>= 7;
-            }
-            bare.push(length as u8);
-            bare.extend_from_slice(&module[contents]);
+            module[range.start as usize..range.end as usize].encode(&mut bare);
         }
     }
     Ok((bare, exports))

@@ -74,7 +74,7 @@ impl Revision {
             }
             let package = wit.push_str("every.wit", &every)?;
             let world = wit.select_world(&[package], Some("every"))?;
-            wit_component::metadata::encode(&wit, world, StringEncoding::UTF8, None)
+            wit_component::metadata::encode(&wit, world, StringEncoding::UTF8, None, false)
         };
         let metadata = encode().map_err(|error| Error::Engine(format!("the contract: {error:#}")))?;
         Functions::of_metadata(validator, &metadata)

@@ -103,9 +103,9 @@ impl Guest {
             Some(Trap::OutOfFuel) => Failure::OutOfFuel,
             Some(Trap::Interrupt) => Failure::Timeout,
             _ if self.growth_denied => Failure::OutOfMemory,
-            Some(trap) => Failure::Trap(self.trap_text(*trap)),
+            Some(trap) if *trap != Trap::HostcallFuelExhausted => Failure::Trap(self.trap_text(*trap)),
             // The root cause describes the problem; the outer layers only add a guest backtrace.
-            None => Failure::BadAnswer(printable(&error.root_cause().to_string(), self.log_line_bytes_max)),
+            _ => Failure::BadAnswer(printable(&error.root_cause().to_string(), self.log_line_bytes_max)),
         }
     }
 

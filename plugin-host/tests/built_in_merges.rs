@@ -90,7 +90,6 @@ fn an_empty_report_differs_from_none() {
         |name, values: [&str; 3]| HOST.call_with_report(&plugin(name), call("", values.map(String::from))).2;
     let separate = ["{}", r#"{"a":1}"#, r#"{"b":1}"#];
     assert_eq!(report("json-merge", separate), Some(Report::default()));
-    assert_eq!(report("json-merge-0.1.2", separate), None);
     assert_eq!(report("json-merge", ["{}", "not JSON", "1"]), None);
     assert_eq!(
         report("json-merge", ["{}", r#"{"a":1,"b":1}"#, r#"{"a":2,"b":1}"#]),

@@ -19,6 +19,16 @@ pub(crate) fn plugin(name: &str) -> PluginHash {
     plugin.hash
 }
 
+fn replaced_file(name: &str, release: &str) -> String {
+    let dir = if release == "0.1.4" { "../plugins/artifacts" } else { "tests/replaced" };
+    format!("{}/{dir}/{release}/{name}.wasm", env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Loads the module of a built-in plugin as an earlier release had it.
+pub(crate) fn replaced(name: &str, release: &str) -> PluginHash {
+    HOST.load(&std::fs::read(replaced_file(name, release)).expect(name)).expect(name).hash
+}
+
 pub(crate) fn sibling(actor: u64, millis: u64, value: impl Into<Bytes>) -> Sibling {
     Sibling { dots: vec![(actor, 1)], millis, logical: 0, content: Some(value.into()), content_type: None }
 }
@@ -80,30 +90,19 @@ fn artifacts_are_what_the_list_of_hashes_says() {
         let wasm = std::fs::read(artifacts.join(columns[2])).unwrap();
         assert_eq!([PluginHash::of(&wasm).to_string(), wasm.len().to_string()], columns[..2], "{line}");
     }
-    for plugin in built_in().iter().filter(|plugin| plugin.name == plugin.plain_name()) {
+    for plugin in built_in() {
         let line = format!("{}  {:>8}  {}.wasm\n", plugin.hash, plugin.wasm.len(), plugin.name);
         assert!(list.contains(&line), "{line}");
     }
 }
 
 #[test]
-fn released_modules_stay_built_in() {
-    for (name, released) in [
-        ("automerge", ["070a9a92285d4a59", "e0c48dc305a56425"]),
-        ("json-merge", ["ac029d4f55c96067", "83250bb2f9cbdee4"]),
-        ("lww", ["ac4e3c7f86cdc9e0", "ac4e3c7f86cdc9e0"]),
-        ("lww-map", ["d8cfc7b281b48685", "685eb3f2ebb6efce"]),
-        ("mv-register", ["8347e40c653e712f", "8347e40c653e712f"]),
-        ("or-set", ["b129c395fe54b13d", "afcc633fde02d45f"]),
-        ("pn-counter", ["966c6b25d8710a6d", "53915c0b38b5ce51"]),
-        ("text-merge", ["b24bb499f8a1d092", "e35eddcd14ab38a6"]),
-        ("yjs", ["", "d5ac4d540205ebc3"]),
-    ] {
-        let current = built_in().iter().find(|plugin| plugin.name == name).unwrap();
-        let hashes =
-            [7, 8].map(|protocol| current.newest_at(protocol).map(|it| it.hash.to_string()[..16].to_owned()));
-        assert_eq!(hashes.map(Option::unwrap_or_default), released, "{name}");
-        assert_eq!(current.newest_at(9).unwrap().hash, current.hash);
+fn each_replaced_module_is_known_by_its_hash() {
+    for plugin in built_in() {
+        let files =
+            ["0.1.2", "0.1.3", "0.1.4"].map(|release| std::fs::read(replaced_file(plugin.name, release)));
+        let hashes: Vec<_> = files.iter().flatten().map(|wasm| PluginHash::of(wasm)).collect();
+        assert_eq!(plugin.replaces().collect::<Vec<_>>(), hashes, "{}", plugin.name);
     }
 }
 
@@ -113,7 +112,7 @@ fn each_says_who_it_is_and_fulfils_its_world() {
     for plugin in built_in() {
         let loaded = HOST.load(plugin.wasm).expect(plugin.name);
         assert!(HOST.contains(&plugin.hash) && HOST.list().contains(&loaded));
-        assert_eq!((loaded.description.name.as_str(), loaded.world), (plugin.plain_name(), plugin.world));
+        assert_eq!((loaded.description.name.as_str(), loaded.world), (plugin.name, plugin.world));
         assert_eq!(loaded.checks_size, plugin.checks_size(), "{}", plugin.name);
         assert!(loaded.wrapped && !loaded.description.summary.is_empty(), "{loaded:?}");
     }

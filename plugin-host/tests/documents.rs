@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use merganser_plugin_host::{Answer, Call, Failure, KeyInfo, RejectionKind, Stats, built_in_of_0_1_0};
 
-use crate::built_ins::{HOST, operation, plugin};
+use crate::built_ins::{HOST, operation, plugin, replaced};
 
 fn file(name: &str) -> Bytes {
     let path = format!("{}/../plugins/automerge/tests/data/{name}.automerge", env!("CARGO_MANIFEST_DIR"));
@@ -155,11 +155,9 @@ fn two_large_documents_are_joined_if_they_fit() {
     // Replicas may exceed the limit of operations together, but a put may not.
     assert_eq!(query(&file(LARGEST), "?fits"), "true");
     let state = merge(&[&file(LARGEST), &file("nulls-300000-bb")]);
-    for module in ["automerge", "automerge-0.1.3"].map(plugin) {
-        let fits = |state| HOST.call(&module, Call::Fits { key: key(), state }).0;
-        assert_eq!(fits(file(LARGEST)), Ok(Answer::Valid));
-        assert!(matches!(fits(state.clone()), Ok(Answer::Rejected { kind: RejectionKind::TooLarge, .. })));
-    }
+    let fits = |state| HOST.call(&plugin("automerge"), Call::Fits { key: key(), state }).0;
+    assert_eq!(fits(file(LARGEST)), Ok(Answer::Valid));
+    assert!(matches!(fits(state.clone()), Ok(Answer::Rejected { kind: RejectionKind::TooLarge, .. })));
     let message = too_large(Call::Query { key: key(), state, path: "?fits".into() });
     assert!(message.contains("the limit is 2700000"), "{message}");
 
@@ -199,7 +197,7 @@ fn a_brief_call_gives_up_without_a_failure() {
 #[ignore = "long: compiles the Automerge plugin"]
 fn states_of_released_modules_give_equal_answers() {
     let first = built_in_of_0_1_0().into_iter().find(|plugin| plugin.name == "automerge").unwrap();
-    for released in [HOST.load(first.wasm).unwrap().hash, plugin("automerge-0.1.2")] {
+    for released in [HOST.load(first.wasm).unwrap().hash, replaced("automerge", "0.1.2")] {
         let (key, call) = (KeyInfo::default, |call| value(HOST.call(&released, call).0));
         let applied = |state, body| {
             call(Call::Apply { key: key(), state: Some(state), operation: operation(body, (1, 1)) })
@@ -239,5 +237,5 @@ fn states_of_released_modules_give_equal_answers() {
     }
     let (state, path) = (merge(&[&file("js-2.0.0"), &file("js-3.5.0")]), "?problems");
     let call = Call::Query { key: KeyInfo::default(), state: state.clone(), path: path.into() };
-    assert_eq!(query(&state, path), value(HOST.call(&plugin("automerge-0.1.2"), call).0));
+    assert_eq!(query(&state, path), value(HOST.call(&replaced("automerge", "0.1.2"), call).0));
 }

@@ -90,7 +90,7 @@ fn module(world: &str, fields: &str) -> Vec<u8> {
     let text = std::fs::read_to_string(path).expect("the contract");
     let package = wit.push_str("plugin.wit", &text).expect("the contract parses");
     let world = wit.select_world(&[package], Some(world)).expect("the world exists");
-    embed_component_metadata(&mut wasm, &wit, world, StringEncoding::UTF8).expect("metadata");
+    embed_component_metadata(&mut wasm, &wit, world, StringEncoding::UTF8, false).expect("metadata");
     wasm
 }
 

@@ -29,9 +29,8 @@ fn refused(report: &Report, law: Law) -> &merganser_plugin_host::laws::Counterex
 #[test]
 #[ignore = "long: compiles the built-in plugins"]
 fn the_built_in_plugins_obey() {
-    // The modules of release 0.1.3 passed this check, and cannot change.
-    for built_in in built_in().iter().filter(|it| !it.name.ends_with("-0.1.3")) {
-        let cases = if built_in.name.starts_with("automerge") { 20 } else { 60 };
+    for built_in in built_in() {
+        let cases = if built_in.name == "automerge" { 20 } else { 60 };
         let report = check(&HOST, &plugin(built_in.name), &Corpus::default(), Options::new(1, cases));
         assert!(!report.refused(), "{}\n{report}", built_in.name);
         assert!(report.budget_needed <= report.budget, "{}\n{report}", built_in.name);
@@ -40,8 +39,6 @@ fn the_built_in_plugins_obey() {
                 // Its result gets a new timestamp when it is written back; see the header of the plugin's
                 // source.
                 ("lww", Law::Settling) => matches!(finding.verdict, Verdict::Warned(_)),
-                // It takes an array as one value.
-                ("json-merge-0.1.2", Law::Lossless) => matches!(finding.verdict, Verdict::Warned(_)),
                 // That law reads only JSON and text.
                 (name, Law::Lossless) if !name.contains("-merge") => {
                     matches!(finding.verdict, Verdict::Holds | Verdict::NotTried)

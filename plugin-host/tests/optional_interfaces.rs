@@ -23,7 +23,7 @@ fn first_write_of(actor: u64) -> Vec<Span> {
 #[test]
 #[ignore = "long: compiles the built-in plugins"]
 fn copies_of_built_ins_are_their_equals() {
-    for module in built_in().iter().filter(|it| it.name == it.plain_name()) {
+    for module in built_in() {
         let (original, copy) = (HOST.get(&plugin(module.name)).unwrap(), copy_of(module.name));
         assert_ne!(copy.hash, original.hash);
         assert_eq!(copy.checks_size, ["automerge", "yjs"].contains(&module.name));
@@ -34,11 +34,11 @@ fn copies_of_built_ins_are_their_equals() {
 
 #[test]
 #[ignore = "long: compiles several modules"]
-fn unseen_writes_reach_copies_and_released_modules() {
+fn unseen_writes_reach_copies() {
     for (name, add, left) in
         [("or-set", r#"{"add":"tea"}"#, r#"["jam"]"#), ("lww-map", r#"{"set":{"tea":1}}"#, r#"{"jam":1}"#)]
     {
-        for module in [copy_of(name).hash, plugin(&format!("{name}-0.1.3"))] {
+        for module in [copy_of(name).hash, plugin(name)] {
             // Actor 2 has put a state of actor 1. The client has read it, and then actor 3 has written.
             let imported = value(&module, apply(None, operation(add, (1, 1))));
             let state = value(&module, apply(Some(&imported), operation(add.replace("tea", "jam"), (3, 1))));
@@ -66,12 +66,6 @@ fn retries_and_missing_writes_reach_copies() {
         let attempt = Attempt { missing: first_write_of(2), ..Attempt::default() };
         let cleared = value(&module, apply(None, Operation { attempt, ..operation(CLEAR, (3, 1)) }));
         assert_eq!(value(&module, query(&value(&module, merge(&[&first, &retry, &cleared])), "")), empty);
-
-        // After a forced rollback, the released module must not misread what it does not know.
-        for state in [retry, cleared] {
-            let answer = HOST.call(&plugin(&format!("{name}-0.1.3")), query(&state, "")).0;
-            assert!(matches!(answer, Ok(Answer::Rejected { .. })), "{answer:?}");
-        }
     }
 }
 

@@ -165,7 +165,7 @@ fn an_unknown_revision_is_refused_although_its_core_signatures_fit() {
         let package = wit.push_str("plugin.wit", &contract.replace(from, to)).unwrap();
         let world = wit.select_world(&[package], Some("resolver")).unwrap();
         let mut module = without_metadata(&module(FIRST_RELEASE, "template-cart"));
-        embed_component_metadata(&mut module, &wit, world, StringEncoding::UTF8).unwrap();
+        embed_component_metadata(&mut module, &wit, world, StringEncoding::UTF8, false).unwrap();
         for wasm in [component(&module), module] {
             let error = HOST.load(&wasm).unwrap_err();
             assert!(

@@ -5,7 +5,7 @@ use merganser_plugin_host::{
     Answer, Call, KeyInfo, Operation, PluginHash, RejectionKind, Span, built_in_of_0_1_0, laws,
 };
 
-use crate::built_ins::{HOST, operation, plugin};
+use crate::built_ins::{HOST, operation, plugin, replaced};
 
 const REPLICAS: usize = 3;
 const STEPS: u64 = 200;
@@ -137,7 +137,7 @@ fn assert_same_answers(name: &str, old: &PluginHash, old_state: &Bytes, new_stat
 fn released_states_are_read_and_continued() {
     for name in ["pn-counter", "or-set", "lww-map"] {
         for (release, seed) in [("0.1.2", 0), ("0.1.3", 1), ("0.1.3", 2)] {
-            let released = plugin(&format!("{name}-{release}"));
+            let released = replaced(name, release);
             random_history(name, &released, seed, |call, result| {
                 assert_same_answers(name, &released, result, result);
                 assert_same_answers(name, &released, result, &value(&plugin(name), call));
@@ -237,7 +237,7 @@ fn large_states_cost_a_tenth() {
             [("add", add), ("lookup", query(&state, path)), ("merge", merge(&[&sides[0], &sides[1]]))];
         for (what, call) in calls {
             let (answer, now) = HOST.call(&plugin(name), call.clone());
-            let (released_answer, released) = HOST.call(&plugin(&format!("{name}-0.1.2")), call);
+            let (released_answer, released) = HOST.call(&replaced(name, "0.1.2"), call);
             println!("{name}, {what}: {} fuel; release 0.1.2: {}", now.fuel, released.fuel);
             assert!(answer == released_answer && matches!(answer, Ok(Answer::Value(_))), "{name}, {what}");
             assert!(10 * now.fuel < released.fuel, "{name}, {what}");

@@ -18,17 +18,21 @@ macro_rules! level {
 
 level!(
     /// Logs a detail for the plugin's author.
-    debug, Debug
+    debug,
+    Debug
 );
 level!(
     /// Logs a message for the operator. Use it sparingly.
-    info, Info
+    info,
+    Info
 );
 level!(
     /// Logs an unexpected condition that does not affect the result.
-    warn, Warn
+    warn,
+    Warn
 );
 level!(
     /// Logs an error. If the call then traps, the last error is reported with the trap.
-    error, Error
+    error,
+    Error
 );

@@ -178,7 +178,7 @@ fn common_suffix(one: &[u8], other: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::SmallRng};
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
     fn random_bytes(random: &mut SmallRng, length: usize, alphabet: u8) -> Vec<u8> {
         (0..length).map(|_| random.random_range(0..=alphabet)).collect()

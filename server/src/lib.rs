@@ -35,6 +35,7 @@ pub use base::environment::{Environment, Network};
 pub use base::error::Error;
 pub use base::owner::has_left;
 pub use base::set_aside::NotSetAside;
+pub use base::{text, whole_file};
 pub use cluster::addresses::forget_addresses;
 pub use net::invitations::{InviteToken, NotRedeemed};
 pub use net::tls::{Holder, Identity};

@@ -28,6 +28,7 @@ use crate::node::boot::boot;
 use crate::node::disk_work::DiskWork;
 use crate::node::driver::{Driver, LoopState, Runtimes, Spans, Stopped};
 use crate::node::inbox::{DeletedKey, DriverHandle, Input};
+use crate::node::migrate;
 use crate::node::peers::{self, Credentials, Peers};
 use crate::node::resolve::{self, Plugins};
 use crate::node::store::{self, Commits, CoreFold, Readers};
@@ -44,12 +45,13 @@ use crate::services::timing::RequestClock;
 use crate::transports::{admin, grpc, http};
 use merganser_core::base::id::Ticket;
 use merganser_core::model::chunk::ChunkOrder;
+use merganser_core::protocol::migrate::checked_keys;
 use merganser_proto::v1::TopologyReply;
 use merganser_storage::fs::os::OsFs;
 use merganser_storage::{Background, Db, Durability};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -219,7 +221,7 @@ pub fn start(config: Config) -> Result<Running, Error> {
             peers: tokio::net::TcpListener::from_std(peers)?,
             files: Arc::new(OsFs),
             wall: system_wall,
-            seed: StdRng::from_os_rng().random(),
+            seed: rand::make_rng::<StdRng>().random(),
         }
     };
     let (stop, stopped) = oneshot::channel();
@@ -314,7 +316,16 @@ impl<N: Network> Parts<N> {
 
         let sink = Arc::new(Commits(handle.clone()));
         let options = store::options(&config.storage, background, &mut random);
-        let (db, recovery) = Db::open(files, &config.storage.dir, options, Arc::new(CoreFold), sink)?;
+        let check = |records| migrate::check(&config, tls.as_deref(), records);
+        let (db, recovery) = Db::open_checked(
+            files,
+            &config.storage.dir,
+            options,
+            Arc::new(CoreFold),
+            sink,
+            &checked_keys(),
+            check,
+        )?;
         tracing::info!(dir = %config.storage.dir.display(), ?recovery, "storage_opened");
         let node = boot(&mut config, &db, &mut random)?;
         store::follow(&db, node.catalog());
@@ -342,11 +353,9 @@ impl<N: Network> Parts<N> {
         };
         let access = Arc::new(Access::new(wall, audit, Arc::clone(&metrics)));
         access.follow(node.catalog());
-        directory.finalized.set(node.catalog().protocol());
+        directory.finalized.set(node.catalog().finalized());
         let verifier = match background {
-            Background::Threads { .. } => {
-                Some(Verifier::start(&db, &handle, &config, wall, &directory.finalized)?)
-            }
+            Background::Threads { .. } => Some(Verifier::start(&db, &handle, &config, wall)?),
             Background::Stepped => None,
         };
         let (topology, topology_seen) = watch::channel(Arc::new(TopologyReply::default()));

@@ -170,6 +170,68 @@ async fn an_expired_input_comes_back_only_with_a_new_time_to_live() {
     panic!("no conflict was logged");
 }
 
+async fn entries(client: &Client, key: &str) -> usize {
+    let request =
+        v1::ConflictLogRequest { keyspace: "k".into(), key: key.to_owned().into(), ..Default::default() };
+    let listed = client.conflicts().log(request).await.unwrap().entries.len();
+    assert_eq!(client.conflicts().explain(explain(key)).await.unwrap().entries.len(), listed);
+    listed
+}
+
+/// Resolves a key by hand, to the version with this value.
+async fn pick(client: &Client, key: &str, value: &str) {
+    let shown = client.conflicts().explain(explain(key)).await.unwrap();
+    let has_value = |version: &&v1::KeyVersion| version.content.as_ref().unwrap().value == value;
+    let choice = Some(Choice::Pick(shown.versions.iter().find(has_value).unwrap().dots[0]));
+    let (keyspace, key, context) = ("k".into(), key.to_owned().into(), shown.context);
+    client
+        .conflicts()
+        .resolve(v1::ResolveRequest { keyspace, key, context, choice, ..Default::default() })
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_key_that_is_created_again_has_no_entries_of_its_predecessor() {
+    let (_cluster, client) = logging("siblings").await;
+    let keys = client.keyspace("k");
+    for key in ["blind", "absent", "read"] {
+        keys.put_blind(key, "secret").await.unwrap();
+        keys.put_blind(key, "other").await.unwrap();
+        pick(&client, key, "other").await;
+        let written = keys.put(key, "later", keys.get(key).await.unwrap().context()).await.unwrap();
+        let written = keys.put(key, "latest", &written.context).await.unwrap();
+        assert_eq!(entries(&client, key).await, 1, "an entry outlasts later writes");
+
+        // No delete tells the log of an expiry.
+        keys.with_ttl(Duration::from_millis(1)).put(key, "brief", &written.context).await.unwrap();
+        read_until(&client, key, |reply| reply.versions.is_empty()).await;
+        match key {
+            "blind" => keys.put_blind(key, "new").await,
+            "absent" => keys.put_if_absent(key, "new").await,
+            _ => keys.put(key, "new", keys.get(key).await.unwrap().context()).await,
+        }
+        .unwrap();
+        assert_eq!(entries(&client, key).await, 0, "{key}");
+        keys.put_blind(key, "newer").await.unwrap();
+        pick(&client, key, "new").await;
+        assert_eq!(entries(&client, key).await, 1, "{key}");
+    }
+}
+
+#[tokio::test]
+async fn the_pick_of_a_version_that_expires_can_still_be_undone() {
+    let (_cluster, client) = logging("siblings").await;
+    let keys = client.keyspace("k");
+    keys.put_blind("a", "lasting").await.unwrap();
+    keys.with_ttl(Duration::from_secs(5)).put_blind("a", "brief").await.unwrap();
+    pick(&client, "a", "brief").await;
+    let entry = read_until(&client, "a", |reply| reply.versions.is_empty()).await.entries.remove(0);
+    let undo = v1::UndoRequest { keyspace: "k".into(), id: entry.id, force: true, ..Default::default() };
+    client.conflicts().undo(undo).await.unwrap();
+    assert_eq!(keys.get("a").await.unwrap().value().unwrap().unwrap(), "lasting");
+}
+
 #[tokio::test]
 #[ignore = "long: compiles plugins on new nodes"]
 async fn pages_name_each_conflict_once_and_a_dry_run_is_not_counted() {

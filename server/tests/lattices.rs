@@ -58,7 +58,7 @@ fn assert_says(error: Error, code: &str, parts: &[&str]) {
 
 #[tokio::test]
 async fn compatible_module_needs_no_force() {
-    let (_cluster, client) = start("lattice:pn-counter-0.1.2").await;
+    let (_cluster, client) = start_copy("pn-counter").await;
     let keys = client.keyspace("k");
     keys.apply("a", "+5").await.unwrap();
     assert_eq!(dry_run(&client, "pn-counter").await, (1, vec![]));
@@ -66,7 +66,7 @@ async fn compatible_module_needs_no_force() {
     keys.apply("a", "+1").await.unwrap();
 
     let back = client.admin().rollback_keyspace("k").await.unwrap();
-    assert_eq!((&*back.settings.unwrap().policy, &*back.previous_policy), ("lattice:pn-counter-0.1.2", ""));
+    assert_eq!((&*back.settings.unwrap().policy, &*back.previous_policy), ("lattice:copy", ""));
     assert_eq!(keys.query("a", "").await.unwrap().result, "6");
     let again = client.admin().rollback_keyspace("k").await.unwrap_err();
     assert!(again.to_string().contains("rolled back already"), "{again}");

@@ -53,13 +53,13 @@ async fn unauthenticated_peers_are_refused_with_the_reason_and_counted() {
         chunk: false,
         awaits_invitation: false,
         members_changed_at: 0,
-        protocol: 3,
+        protocol: 10,
         cluster: "test".into(),
         node: cluster.members[low].name.clone(),
         nonce: vec![7; 32].into(),
         layout: None,
         session: 9,
-        protocol_oldest: 0,
+        protocol_oldest: 10,
     };
     // A peer with a different layout receives this node's layout, so that both can report the difference.
     let (_, answer) = unauthenticated(&cluster, good.clone()).await;
@@ -164,21 +164,16 @@ async fn a_node_that_comes_back_is_linked_again_and_the_others_saw_it_go() {
 }
 
 #[tokio::test]
-async fn a_value_is_compressed_once_and_a_peer_of_protocol_5_gets_it_raw() {
-    let mut cluster = Cluster::addresses(3);
-    cluster.start_node(0);
-    cluster.start_node(1);
-    let mut old = cluster.config(2);
-    old.node.protocol_max = Some(5);
-    cluster.nodes[2] = Some(start(old).unwrap());
+async fn a_value_is_compressed_once() {
+    let cluster = Cluster::start(3);
     cluster.formed().await;
     cluster.keyspace("k", "siblings", 3).await;
 
     let value = "compressible ".repeat(50_000);
     let replicas = |count| Some(Quorum { kind: Some(quorum::Kind::Replicas(count)), ..Default::default() });
     cluster.kv(0).await.put(PutRequest { write: replicas(3), ..put(b"a", value.clone()) }).await.unwrap();
-    for (node, shared) in [(0, 1.0), (1, 1.0), (2, 0.0)] {
-        assert_eq!(metric(&cluster.status(node).await, "values_shared"), shared, "node {node}");
+    for node in 0..3 {
+        assert_eq!(metric(&cluster.status(node).await, "values_shared"), 1.0, "node {node}");
         let get =
             GetRequest { keyspace: "k".into(), key: "a".into(), read: replicas(1), ..Default::default() };
         let reply = cluster.kv(node).await.get(get).await.unwrap().into_inner();
@@ -187,21 +182,6 @@ async fn a_value_is_compressed_once_and_a_peer_of_protocol_5_gets_it_raw() {
             "node {node}"
         );
     }
-}
-
-#[tokio::test]
-async fn a_lone_node_of_protocol_7_attaches_the_released_modules() {
-    let mut cluster = Cluster::addresses(1);
-    let mut old = cluster.config(0);
-    old.node.protocol_max = Some(7);
-    cluster.nodes[0] = Some(start(old).unwrap());
-    cluster.formed().await;
-    cluster.keyspace("k", "pn-counter", 1).await;
-    let mut keyspaces = merganser_proto::v1::keyspaces_client::KeyspacesClient::new(cluster.channel(0).await);
-    let get = merganser_proto::v1::GetKeyspaceRequest { name: "k".into() };
-    let created = keyspaces.get(get).await.unwrap().into_inner().keyspace.unwrap();
-    let released = merganser_plugin_host::built_in().iter().find(|it| it.name == "pn-counter-0.1.2").unwrap();
-    assert_eq!(created.plugin_hash, released.hash.0[..]);
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ mod chunks;
 mod cluster;
 mod conflicts;
 mod datacenters;
+mod grpc_retries;
 mod http;
 mod kv;
 mod lattices;

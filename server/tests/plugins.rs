@@ -11,7 +11,7 @@ use merganser_proto::v1::problem::Detail;
 use merganser_proto::v1::{
     AddPrincipalRequest, CreateKeyspaceRequest, DeleteRequest, DropKeyspaceRequest, GetRequest,
     KeyspaceSettings, OnUnvalidated, Plugin, RestoreKeyspaceRequest, UploadHeader, UploadRequest,
-    law_check::Outcome, resolution, upload_request::Part,
+    law_check::Outcome, resolution, sibling, upload_request::Part,
 };
 
 /// A lattice whose `validate` traps on four-byte values, and whose merge returns the first state.
@@ -207,4 +207,50 @@ async fn logs_inputs_and_counts_show_only_the_keyspaces_that_the_caller_may_read
     assert_eq!(ada.admin().plugin_input(&other.input_id).await.unwrap_err().code(), "missing_right");
     let counted = ada.admin().plugin_stats().await.unwrap().stats;
     assert!(matches!(&counted[..], [only] if only.keyspace == "k" && only.failures > 0), "{counted:?}");
+}
+
+/// A resolver that returns `merged`, which is too long for its `validate`.
+const OVERSTEPS: &str = r#"(module
+  (memory (export "memory") 1)
+  (global $heap (mut i32) (i32.const 4096))
+  (data (i32.const 16) "oversteps")
+  (data (i32.const 32) "\10\00\00\00\09\00\00\00\10\00\00\00\09\00\00\00\10\00\00\00\09\00\00\00\01\00\00\00")
+  (data (i32.const 64) "merged")
+  (data (i32.const 80) "too long")
+  (data (i32.const 128) "\00\00\00\00\40\00\00\00\06\00\00\00")
+  (data (i32.const 192) "\01\00\00\00\03\00\00\00\50\00\00\00\08\00\00\00")
+  (func (export "cabi_realloc") (param i32 i32 i32 i32) (result i32)
+    (global.set $heap (i32.add (global.get $heap) (i32.const 256)))
+    (global.get $heap))
+  (func (export "merganser:plugin/plugin@1.0.0#describe") (result i32) (i32.const 32))
+  (func (export "merganser:plugin/plugin@1.0.0#generate") (param i32 i32) (result i32) (i32.const 1024))
+  (func (export "merganser:plugin/plugin@1.0.0#validate") (param i32 i32 i32 i32 i32 i32 i32) (param $length i32) (result i32)
+    (select (i32.const 192) (i32.const 1024) (i32.gt_u (local.get $length) (i32.const 5))))
+  (func (export "merganser:plugin/resolve@1.0.0#resolve") (param i32 i32 i32 i32 i32 i32 i32 i32) (result i32)
+    (i32.const 128)))"#;
+
+#[tokio::test]
+async fn the_siblings_stay_if_the_plugin_rejects_what_it_has_merged() {
+    for (bytes_max, kind, values) in
+        [(5, resolution::Kind::Unresolved, &["one", "two"][..]), (6, resolution::Kind::Resolved, &["merged"])]
+    {
+        let cluster = Cluster::start(1);
+        let module = OVERSTEPS.replace("(i32.const 5)", &format!("(i32.const {bytes_max})"));
+        upload(&cluster, "oversteps", wat::parse_str(module).unwrap().into()).await.unwrap();
+        let settings =
+            Some(KeyspaceSettings { policy: "resolver:oversteps".into(), n: 1, ..Default::default() });
+        let create = CreateKeyspaceRequest { name: "k".into(), settings, allow_unlawful_plugin: true };
+        KeyspacesClient::new(cluster.channel(0).await).create(create).await.unwrap();
+        let mut kv = cluster.kv(0).await;
+        for value in ["one", "two"] {
+            kv.put(put(b"a", value)).await.unwrap();
+        }
+
+        let read = kv.get(get()).await.unwrap().into_inner();
+        let resolution = read.resolution.unwrap();
+        let found: Vec<_> = read.siblings.into_iter().filter_map(|sibling| sibling.content).collect();
+        let values: Vec<_> = values.iter().map(|value| sibling::Content::Value((*value).into())).collect();
+        assert_eq!((resolution.kind(), found), (kind, values));
+        assert_eq!(resolution.reason.ends_with("has merged: too long"), bytes_max == 5, "{resolution:?}");
+    }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::compress;
 use crate::error::Error;
@@ -81,7 +81,7 @@ pub(crate) struct Fragment {
 }
 
 /// The fragments of one key, newest first. Nearly every key has only one, which needs no allocation.
-pub(crate) type Fragments = SmallVec<[Fragment; 1]>;
+pub(crate) type Fragments = SmallVec<Fragment, 1>;
 
 impl Fragment {
     pub(crate) fn remove() -> Fragment {
@@ -204,7 +204,7 @@ pub(crate) fn combine(
     if let Some(winner) = winner(key, fragments[..parts].iter(), fold) {
         // Keep the winner's body in its stored form.
         let whole = Fragment { kind: whole_kind, ..winner.clone() };
-        return Ok(Reduced { fragments: smallvec![whole], fold_failed: false });
+        return Ok(Reduced { fragments: [whole].into(), fold_failed: false });
     }
     let mut records = Vec::with_capacity(parts);
     for part in &fragments[..parts] {
@@ -220,7 +220,7 @@ pub(crate) fn combine(
         // A record beyond the format's limits could be written, but never read again.
         Ok(Record { head, body }) if head.len() <= HEAD_BYTES_MAX && body.len() <= BODY_BYTES_MAX => {
             let folded = Fragment { kind: whole_kind, head, value: Value::Held(pack(body)) };
-            Ok(Reduced { fragments: smallvec![folded], fold_failed: false })
+            Ok(Reduced { fragments: [folded].into(), fold_failed: false })
         }
         Ok(_) | Err(_) => Ok(unfolded(fragments, parts, bottom)),
     }

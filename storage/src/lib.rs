@@ -34,8 +34,8 @@ mod table;
 mod wal;
 
 pub use db::{
-    Db, Export, Exported, FormatCheck, KeyRange, Page, PageRequest, Recovery, Scan, ScanHeads, StagedTable,
-    Step, VerifyCursor, VerifyProgress,
+    Db, Export, Exported, KeyRange, Page, PageRequest, Recovery, Scan, ScanHeads, StagedTable, Step,
+    VerifyCursor, VerifyProgress,
 };
 pub use error::Error;
 pub use key_span::KeySpan;

@@ -51,7 +51,7 @@ impl Entry {
     }
 
     fn fragments(&self) -> Fragments {
-        let mut fragments = Fragments::from_buf([self.newest.clone()]);
+        let mut fragments = Fragments::from([self.newest.clone()]);
         if !self.older.is_empty() {
             fragments.extend(self.older.iter().rev().cloned());
         }

@@ -57,10 +57,8 @@ pub(crate) fn file_kind(name: &str) -> Option<FileKind> {
         (stem, FileKind::Table)
     } else if let Some(stem) = name.strip_suffix(".val") {
         (stem, FileKind::Values)
-    } else if let Some(stem) = name.strip_prefix("MANIFEST-") {
-        (stem, FileKind::Manifest)
     } else {
-        return None;
+        (name.strip_prefix("MANIFEST-")?, FileKind::Manifest)
     };
     number(stem).map(kind)
 }

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use crate::db::FormatCheck;
-
 /// The default of [`Options::large_value_bytes`].
 pub(crate) const LARGE_VALUE_BYTES: usize = 2 << 10;
 /// The default of [`Options::value_zstd_level`].
@@ -57,10 +55,6 @@ pub struct Options {
     pub cache_bytes: u64,
     /// Maximum number of tables and value files that are kept open.
     pub open_files_max: usize,
-    /// Whether to start as if [`Db::enable_value_files`](crate::Db::enable_value_files) had been called.
-    pub value_files: bool,
-    /// Whether to start as if [`Db::enable_log_deltas`](crate::Db::enable_log_deltas) had been called.
-    pub log_deltas: bool,
     /// Smaller bodies are always logged whole. Values below 512 count as 512.
     pub delta_body_bytes_min: usize,
     /// Number of data blocks that share one partition of a table's index and filter.
@@ -112,8 +106,6 @@ pub struct Options {
     pub manifest_bytes_max: u64,
     /// Number of sorted runs at which write throttling reaches its maximum.
     pub runs_max: usize,
-    /// A check that lets the caller reject the database before the open changes any file.
-    pub format_check: Option<FormatCheck>,
 }
 
 impl Default for Options {
@@ -132,8 +124,6 @@ impl Default for Options {
             group_bytes_max: 8 << 20,
             cache_bytes: 128 << 20,
             open_files_max: 512,
-            value_files: false,
-            log_deltas: false,
             delta_body_bytes_min: 8 << 10,
             partition_blocks: 256,
             block_bytes: 4 << 10,
@@ -151,7 +141,6 @@ impl Default for Options {
             table_sync_bytes: 1 << 20,
             tier_fanout: 4,
             runs_max: 32,
-            format_check: None,
             garbage_percent: 60,
             garbage_percent_leveled: 30,
             garbage_percent_idle: 20,

@@ -14,8 +14,14 @@ use crate::harness::*;
 fn stepped(fs: &SimFs) -> (Db, Arc<RecordingSink>, Recovery) {
     let sink = Arc::new(RecordingSink::default());
     let fs = Arc::new(fs.clone());
-    let (db, recovery) =
-        Db::open(fs, Path::new(DIR), tiny_options(), Arc::new(Concat), sink.clone()).unwrap();
+    let (db, recovery) = Db::open(
+        fs,
+        Path::new(DIR),
+        Options { log_file_bytes: 64 << 10, ..tiny_options() },
+        Arc::new(Concat),
+        sink.clone(),
+    )
+    .unwrap();
     (db, sink, recovery)
 }
 

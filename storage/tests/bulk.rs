@@ -22,7 +22,7 @@ fn some_spans(history: &mut History) -> Vec<KeySpan> {
     let mut bounds: Vec<u32> = (0..6).map(|_| history.below(101)).collect();
     bounds.sort_unstable();
     bounds.dedup();
-    bounds.chunks_exact(2).map(|pair| span(pair[0], pair[1])).collect()
+    bounds.as_chunks().0.iter().map(|&[from, to]| span(from, to)).collect()
 }
 
 /// Runs more actions of a history, without closing the database or injecting faults.
@@ -189,32 +189,6 @@ fn ingestions_removals_and_compactions_on_many_threads_keep_every_key() {
         db.close().unwrap();
         assert!(contents(&open(&fs).unwrap().0).unwrap() == model, "{seed}");
     }
-}
-
-fn manifest_version(fs: &SimFs) -> u8 {
-    let (path, mut head) = (inspect::current_manifest(fs, DIR.as_ref()).unwrap().unwrap(), [0; 9]);
-    fs::Fs::open_read(fs, &path).unwrap().read_at(&mut head, 0).unwrap();
-    head[8]
-}
-
-#[test]
-fn the_manifest_version_rises_only_with_data_that_an_earlier_release_must_reject() {
-    let fs = SimFs::new();
-    let (db, _) = open_with(&fs, Options { value_files: false, ..tiny_options() }).unwrap();
-    db.set_leveled(vec![span(0, 30)]);
-    (0..60).for_each(|n| {
-        db.write(vec![put(&format!("key-{n:03}"), &"x".repeat(600))], Durability::Sync).unwrap()
-    });
-    db.compact_all().unwrap();
-    assert_eq!((manifest_version(&fs), files_named(&fs, ".val").len()), (3, 0));
-    db.remove_spans(&[span(10, 20)]).unwrap();
-    db.enable_value_files();
-    assert_eq!(manifest_version(&fs), 4);
-    db.compact_all().unwrap();
-    assert_eq!(manifest_version(&fs), 5);
-    assert!(
-        files_named(&fs, ".sst").iter().all(|path| inspect::table(&fs, path, false).unwrap().version == 2)
-    );
 }
 
 #[test]

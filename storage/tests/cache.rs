@@ -11,7 +11,8 @@ const CACHE_BYTES: usize = 256 << 10;
 const SMALL: usize = 100;
 const LARGE: usize = 900;
 
-/// Returns a database whose tables hold about `total_bytes` of values of one size.
+/// Returns a database whose tables hold about `total_bytes` of values of one size, and whose cache holds only
+/// their indexes.
 fn filled(value_bytes: usize, total_bytes: usize) -> Db {
     let options = Options {
         cache_bytes: CACHE_BYTES as u64,
@@ -24,6 +25,7 @@ fn filled(value_bytes: usize, total_bytes: usize) -> Db {
         db.write(vec![put(&format!("k{at:06}"), &format!("{at:value_bytes$}"))], Durability::Sync).unwrap();
     }
     db.flush().unwrap();
+    assert_eq!(db.scan_heads(everything()).count(), total_bytes / value_bytes);
     db
 }
 
@@ -45,12 +47,13 @@ fn lend_all(db: &Db, backwards: bool, heads_only: bool) -> Vec<Vec<u8>> {
 fn a_short_range_enters_the_cache_when_it_is_read_again_and_is_then_read_from_there() {
     for (value_bytes, backwards) in [(SMALL, false), (SMALL, true), (LARGE, false), (LARGE, true)] {
         let db = filled(value_bytes, 8_000);
+        let index_bytes = db.metrics().cache_bytes;
         let first = lend_all(&db, backwards, false);
-        assert_eq!((first.len(), db.metrics().cache_bytes), (8_000 / value_bytes, 0));
+        assert_eq!((first.len(), db.metrics().cache_bytes), (8_000 / value_bytes, index_bytes));
         assert_eq!(lend_all(&db, backwards, false), first);
         let before = db.metrics();
         assert!(
-            before.cache_bytes as usize > first.len() * value_bytes,
+            (before.cache_bytes - index_bytes) as usize > first.len() * value_bytes,
             "{value_bytes}, {backwards}: {before:?}"
         );
         assert_eq!(lend_all(&db, backwards, false), first);

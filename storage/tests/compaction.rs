@@ -7,7 +7,7 @@ use bytes::Bytes;
 use merganser_storage::fs::sim::{Fault, FaultEffect, OpKind, SimFs};
 use merganser_storage::*;
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 
 use crate::harness::*;
 
@@ -37,7 +37,6 @@ fn options() -> Options {
         table_bytes_max: 32 << 10,
         compaction_bytes_max: 128 << 10,
         idle_polls: u32::MAX,
-        value_files: true,
         ..Options::stepped()
     }
 }

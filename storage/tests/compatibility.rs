@@ -79,13 +79,18 @@ fn write_fixture(dir: &Path) {
     }
 }
 
-fn check_fixture(dir: &Path) {
+fn load_fixture(dir: &Path) -> SimFs {
     let fs = SimFs::new();
     let mut names: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
     for name in &names {
         fs.install(&Path::new(DIR).join(name), &std::fs::read(dir.join(name)).unwrap());
     }
+    fs
+}
+
+fn check_fixture(dir: &Path) {
+    let fs = load_fixture(dir);
     let (db, recovery) = open(&fs).unwrap();
     assert_eq!((recovery.tables, recovery.dropped_tail_bytes), (2, 0), "{recovery:?}");
     assert!(recovery.replayed_records >= 4, "{recovery:?}");
@@ -111,6 +116,9 @@ fn check_fixture(dir: &Path) {
     };
     check(&db);
     db.compact_all().unwrap();
+    assert!(
+        files_named(&fs, ".sst").iter().all(|path| inspect::table(&fs, path, false).unwrap().version == 2)
+    );
     check(&db);
     db.close().unwrap();
     check(&open(&fs).unwrap().0);
@@ -128,4 +136,30 @@ fn files_of_every_released_version_open_and_hold_what_they_held() {
         versions += 1;
     }
     assert!(versions >= 1);
+}
+
+#[test]
+fn a_flipped_bit_in_a_table_of_version_1_is_an_error_or_harmless() {
+    let (fs, mut model) = (load_fixture(&fixture_dir("v3")), Model::default());
+    fixture_history().iter().for_each(|ops| model.apply(ops));
+    model.0.retain(|key, _| !key.ends_with(b"!"));
+    let mut errors = 0;
+    for path in files_named(&fs, ".sst") {
+        assert_eq!(inspect::table(&fs, &path, false).unwrap().version, 1);
+        for at in (0..fs.contents(&path).unwrap().len() as u64).step_by(23) {
+            let image = fs.crash_image(0);
+            image.flip_bit(&path, at, (at % 8) as u8).unwrap();
+            let (db, _) = open(&image).unwrap();
+            for (key, expected) in &model.0 {
+                match db.get(key) {
+                    Ok(found) => assert_eq!(found.as_ref(), Some(expected), "byte {at} of {path:?}"),
+                    Err(error) => {
+                        assert!(error.unreadable_keys().is_some_and(|span| span.contains(key)), "{error}");
+                        errors += 1;
+                    }
+                }
+            }
+        }
+    }
+    assert!(errors > 100, "{errors}");
 }

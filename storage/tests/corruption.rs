@@ -8,7 +8,7 @@
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::*;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::harness::*;
 

@@ -43,7 +43,6 @@ impl Oracle {
 fn run(fs: &SimFs, seed: u64, actions: usize) -> Oracle {
     let mut history = History::editing(seed, 12);
     let mut oracle = Oracle { after: vec![Model::default()], durable: 0 };
-    let open = |fs| open_with(fs, Options { value_files: !seed.is_multiple_of(3), ..tiny_options() });
     let mut opened = open(fs);
     for _ in 0..actions {
         let Ok((db, _)) = &opened else { return oracle };

@@ -14,12 +14,10 @@ use merganser_storage::*;
 
 use crate::harness::*;
 
-/// Returns a disk with several tables, each with puts, merges and removes, and its model. The first
-/// tables have format version 1, and the others have value files.
+/// Returns a disk with several tables, each with puts, merges and removes, and its model.
 fn several_tables(seed: u64) -> (SimFs, Model) {
     let fs = SimFs::new();
-    let options = Options { value_files: false, ..unmerged() };
-    let (db, _) = open_with(&fs, options).unwrap();
+    let (db, _) = open_with(&fs, unmerged()).unwrap();
     let (mut history, mut model) = (History::new(seed, 60), Model::default());
     for n in 0..160 {
         if let Action::Write(ops, _) = history.next_action() {
@@ -28,7 +26,6 @@ fn several_tables(seed: u64) -> (SimFs, Model) {
         }
         if n % 40 == 39 {
             db.flush().unwrap();
-            db.enable_value_files();
         }
     }
     assert!(db.metrics().tables >= 4);
@@ -430,6 +427,7 @@ fn a_damaged_filter_or_index_is_written_anew_from_memory_before_it_matters() {
     let before = files_named(&fs, ".sst");
     let len = fs.files().into_iter().find(|(path, _)| *path == before[1]).unwrap().1;
     // In the footer, which is only read when a table is opened.
+    assert_eq!(contents(&db).unwrap(), model);
     fs.flip_bit(&before[1], len - 40, 1).unwrap();
     assert_eq!(verify(&db).0.damage, []);
     run_until_idle(&db);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use merganser_primitives::delta;
 use merganser_storage::fs::sim::{Fault, FaultEffect, OpKind, SimFs};
 use merganser_storage::*;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use std::sync::Arc;
 
 use crate::harness::*;
@@ -14,7 +14,7 @@ const BODY_BYTES: usize = 16 << 10;
 const MEMTABLE_BYTES: usize = 64 * BODY_BYTES;
 
 fn options() -> Options {
-    Options { memtable_bytes: MEMTABLE_BYTES, log_deltas: true, ..Options::stepped() }
+    Options { memtable_bytes: MEMTABLE_BYTES, ..Options::stepped() }
 }
 
 /// A body that compresses to about half of its size.
@@ -190,17 +190,6 @@ fn a_body_stays_raw_until_it_leaves_the_memtable() {
 }
 
 #[test]
-fn deltas_wait_until_they_are_enabled() {
-    let (fs, mut document) = (SimFs::new(), Document::new());
-    let (db, _) = open_with(&fs, Options::stepped()).unwrap();
-    db.write(vec![document.put(), document.put()], Durability::Sync).unwrap();
-    assert_eq!(db.metrics().log_deltas, 0);
-    db.enable_log_deltas();
-    db.write(vec![document.put()], Durability::Sync).unwrap();
-    assert_eq!((db.metrics().log_deltas, recovered(&fs)), (1, Some(document.record())));
-}
-
-#[test]
 fn a_failed_append_is_no_base() {
     for failing in 0..3 {
         let (fs, mut document) = (SimFs::new(), Document::new());
@@ -264,14 +253,16 @@ fn a_lost_base_is_damage() {
 }
 
 #[test]
-fn the_format_check_sees_whole_bodies() {
+fn the_check_of_an_open_sees_whole_bodies() {
     let (fs, mut document) = (SimFs::new(), Document::new());
     let ops = vec![document.put(), document.put()];
     open_with(&fs, options()).unwrap().0.write(ops, Durability::Sync).unwrap();
-    let check = FormatCheck {
-        keys: vec!["k".into()],
-        check: |records| Err(blake3::hash(&records[&b"k"[..]].body).to_string()),
-    };
-    let error = open_with(&fs, Options { format_check: Some(check), ..options() }).err().unwrap();
-    assert!(error.to_string().ends_with(&blake3::hash(&document.0).to_string()), "{error}");
+    let mut seen = None;
+    let (fold, sink) = (Arc::new(Concat), Arc::new(NoSink));
+    Db::open_checked(Arc::new(fs), DIR.as_ref(), options(), fold, sink, &["k".into()], |records| {
+        seen = Some(records[&b"k"[..]].body.clone());
+        Ok::<(), Error>(())
+    })
+    .unwrap();
+    assert!(seen == Some(document.0.into()));
 }

@@ -72,7 +72,9 @@ fn removes_on_a_full_disk_free_space_for_values() {
 
 #[test]
 fn a_database_on_a_full_disk_opens_again_and_again_for_reads_and_removes() {
-    for capacity in [60_000, 90_000, 150_000] {
+    // At these sizes, it matters that the old and the new log each end with a spare sector.
+    let open = |fs: &SimFs| open_with(fs, Options { ballast_bytes: 32 << 10, ..tiny_options() });
+    for capacity in [68_000, 98_000, 158_000] {
         let fs = SimFs::new();
         fs.set_capacity_bytes(Some(capacity));
         let mut model = fill(&open(&fs).unwrap().0, 0);

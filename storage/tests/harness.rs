@@ -10,7 +10,7 @@ use bytes::Bytes;
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::*;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 pub(crate) const DIR: &str = "/db";
 
@@ -116,8 +116,6 @@ pub(crate) fn tiny_options() -> Options {
         large_value_bytes: 512,
         cache_bytes: 16 << 10,
         table_keys_max: 24,
-        value_files: true,
-        log_deltas: true,
         delta_body_bytes_min: 600,
         partition_blocks: 2,
         table_bytes_max: 4 << 10,
@@ -217,14 +215,12 @@ impl History {
         }
     }
 
-    /// Now and then, changes which keys are leveled, or enables value files.
+    /// Now and then, changes which keys are leveled.
     pub(crate) fn reconfigure(&mut self, db: &Db) {
-        match self.below(200) {
-            0 => db.enable_value_files(),
-            1..=12 => db.set_leveled(
+        if (1..=12).contains(&self.below(200)) {
+            db.set_leveled(
                 (0..self.below(4)).map(|_| KeySpan { from: self.key(), to: self.key() }).collect(),
-            ),
-            _ => {}
+            );
         }
     }
 

@@ -7,9 +7,9 @@ use merganser_storage::*;
 
 use crate::harness::*;
 
-fn some_files(value_files: bool) -> SimFs {
+fn some_files() -> SimFs {
     let fs = SimFs::new();
-    let (db, _) = open_with(&fs, Options { value_files, ..tiny_options() }).unwrap();
+    let (db, _) = open(&fs).unwrap();
     for n in 0..40 {
         let record = Record { head: format!("clock{n}").into(), body: vec![n; 600].into() };
         db.write(vec![Op::Merge { key: format!("k{:02}", n % 20).into(), record }], Durability::Sync)
@@ -23,7 +23,7 @@ fn some_files(value_files: bool) -> SimFs {
 
 #[test]
 fn a_key_is_seen_in_log_and_table_with_its_heads() {
-    let fs = some_files(true);
+    let fs = some_files();
     let report = inspect::key(&fs, Path::new(DIR), b"k05").unwrap();
     let heads: Vec<_> =
         report.occurrences.iter().map(|seen| String::from_utf8(seen.entry.head.clone()).unwrap()).collect();
@@ -34,7 +34,7 @@ fn a_key_is_seen_in_log_and_table_with_its_heads() {
 
 #[test]
 fn a_log_is_read_on_after_a_damaged_frame() {
-    let fs = some_files(false);
+    let fs = some_files();
     let logs = files_named(&fs, ".wal");
     let sound = |path: &Path| inspect::log(&fs, path).unwrap();
     let path = logs.iter().max_by_key(|path| sound(path).frames.len()).unwrap();
@@ -49,7 +49,7 @@ fn a_log_is_read_on_after_a_damaged_frame() {
 
 #[test]
 fn a_table_is_read_on_after_a_damaged_block_and_its_digest_tells() {
-    let fs = some_files(false);
+    let fs = some_files();
     let path = files_named(&fs, ".sst").remove(0);
     let manifest = inspect::current_manifest(&fs, Path::new(DIR)).unwrap().unwrap();
     let named = inspect::manifest(&fs, &manifest).unwrap();
@@ -58,12 +58,13 @@ fn a_table_is_read_on_after_a_damaged_block_and_its_digest_tells() {
     assert_eq!(before.damage, []);
     assert!(named.tables.iter().any(|(_, digest)| *digest == before.digest), "{named:?}");
     assert_eq!(before.entries.len() as u64, before.fragments);
-    // The first value frame follows the header of 16 bytes.
+    // The first data block follows the header of 16 bytes.
     fs.flip_bit(&path, 17, 0).unwrap();
     let after = inspect::table(&fs, &path, true).unwrap();
     assert_ne!(after.digest, before.digest);
     assert_eq!(after.damage.len(), 1);
-    assert_eq!(after.entries, before.entries);
+    assert!(!after.entries.is_empty() && after.entries.len() < before.entries.len());
+    assert!(before.entries.ends_with(&after.entries));
     // Without its footer a table cannot be read, which is reported as damage.
     fs.flip_bit(&path, before.file_bytes - 1, 0).unwrap();
     assert_eq!(inspect::table(&fs, &path, true).unwrap().damage.len(), 1);
@@ -71,7 +72,7 @@ fn a_table_is_read_on_after_a_damaged_block_and_its_digest_tells() {
 
 #[test]
 fn a_manifest_shows_its_edits_and_what_is_wrong_with_them() {
-    let fs = some_files(false);
+    let fs = some_files();
     let path = inspect::current_manifest(&fs, Path::new(DIR)).unwrap().unwrap();
     let before = inspect::manifest(&fs, &path).unwrap();
     assert!(before.edits.len() >= 2, "{before:?}");
@@ -83,7 +84,7 @@ fn a_manifest_shows_its_edits_and_what_is_wrong_with_them() {
 
 #[test]
 fn a_flipped_bit_in_a_value_file_is_found_through_the_file_and_through_its_table() {
-    let fs = some_files(true);
+    let fs = some_files();
     let (table, values) = (files_named(&fs, ".sst").remove(0), files_named(&fs, ".val").remove(0));
     let before = inspect::value_file(&fs, &values).unwrap();
     assert_eq!((before.damage, before.live_bytes + 16), (vec![], before.file_bytes));

@@ -148,6 +148,58 @@ fn a_truncated_log_stops_the_open() {
     }
 }
 
+/// Returns a crashed disk whose newest log began while the disk was full, and has twenty synced removes.
+fn log_of_a_full_disk() -> (SimFs, PathBuf) {
+    let fs = SimFs::new();
+    let options = Options { ballast_bytes: 1 << 20, log_file_bytes: 2 << 20, ..Options::stepped() };
+    let (db, _) = open_with(&fs, options).unwrap();
+    put_keys(&db, 0..30, Durability::Sync);
+    fs.set_capacity_bytes(Some(fs.files().iter().map(|(_, len)| len).sum()));
+    db.flush().unwrap();
+    for n in 0..20 {
+        db.write(vec![Op::Remove { key: format!("k{n:05}").into() }], Durability::Sync).unwrap();
+    }
+    let log = files_named(&fs, ".wal").pop().unwrap();
+    assert!(fs.contents(&log).unwrap().len() < 1 << 20, "the log is not preallocated");
+    fs.set_capacity_bytes(None);
+    (fs.crash_image(0), log)
+}
+
+#[test]
+fn a_truncated_log_that_began_on_a_full_disk_stops_the_open() {
+    let (fs, log) = log_of_a_full_disk();
+    for sectors in 1..=21 {
+        for len in [-100, 0, 20].map(|more| (sectors * SECTOR_BYTES).strict_add_signed(more)) {
+            let image = fs.crash_image(0);
+            image.install(&log, &fs.contents(&log).unwrap()[..len]);
+            let refusal = refusal(&image);
+            assert!(refusal.contains("truncated") && refusal.contains(log.to_str().unwrap()), "{refusal}");
+            let damage = inspect::log(&image, &log).unwrap().damage;
+            assert!(matches!(&damage[..], [only] if only.what.contains("truncated")), "{damage:?}");
+        }
+    }
+    assert_eq!(key_count(&fs), 10);
+}
+
+#[test]
+fn inspection_names_a_missing_or_truncated_log() {
+    let (fs, logs) = three_logs();
+    let damage = |fs: &SimFs, log: &Path| {
+        let damage = inspect::log(fs, log).unwrap().damage;
+        assert_eq!(inspect::key(fs, DIR.as_ref(), b"k").unwrap().damage, damage);
+        damage
+    };
+    for (at, log) in logs.iter().enumerate() {
+        assert_eq!(damage(&fs, log), []);
+        let image = fs.crash_image(0);
+        image.install(log, &fs.contents(log).unwrap()[..2 * SECTOR_BYTES]);
+        assert!(matches!(&damage(&image, log)[..], [only] if only.what.contains("truncated")));
+        image.unlink(log).unwrap();
+        let found = damage(&image, &logs[(at + 1) % logs.len()]);
+        assert!(matches!(&found[..], [only] if only.what.contains("is missing")), "{found:?}");
+    }
+}
+
 #[test]
 fn a_log_goes_on_if_its_link_finds_no_space() {
     let fs = SimFs::new();

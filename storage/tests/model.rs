@@ -131,7 +131,7 @@ fn run(seed: u64, actions: usize, options: Options) {
 #[test]
 fn random_histories_read_as_the_model_does() {
     for seed in 0..60 {
-        run(seed, 400, Options { value_files: seed % 3 > 0, ..tiny_options() });
+        run(seed, 400, tiny_options());
     }
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::*;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 use crate::harness::*;
 
@@ -151,7 +151,6 @@ fn open_scaled(fs: &SimFs) -> Db {
         log_file_bytes: 4 << 20,
         table_bytes_max: 4 << 20,
         ballast_bytes: 8 << 20,
-        value_files: true,
         ..Options::default()
     };
     open_with(fs, options).unwrap().0

@@ -17,7 +17,6 @@ fn options(cache_bytes: u64) -> Options {
         block_bytes: 1 << 10,
         partition_blocks: 128,
         large_value_bytes: 32,
-        value_files: true,
         tier_fanout: 64,
         ..Options::stepped()
     }

@@ -13,6 +13,7 @@ use tokio::process::Command;
 
 const GUIDE: &str = "docs/how-to/write-an-application.md";
 const JAVA_GUIDE: &str = "docs/how-to/write-an-application-in-other-languages.md";
+const STUBS_GUIDE: &str = "docs/how-to/use-grpc-stubs.md";
 const STEPS: usize = 5;
 
 /// The name of each language's code blocks, its example, and the tests of that.
@@ -28,8 +29,9 @@ fn code_blocks_are_from_the_examples() {
     for (name, paths) in SOURCES {
         assert_blocks_are_from(GUIDE, name, STEPS, &paths);
     }
-    assert_blocks_are_from(JAVA_GUIDE, "java", 1, &["examples/java/SafeUpdate.java"]);
-    assert_blocks_are_from(JAVA_GUIDE, "sh", 1, &["examples/java/check"]);
+    assert_blocks_are_from(STUBS_GUIDE, "json", 1, &["proto/service-config.json"]);
+    assert_blocks_are_from(JAVA_GUIDE, "java", 1, &["examples/java/src/main/java/Store.java"]);
+    assert_blocks_are_from(JAVA_GUIDE, "xml", 1, &["examples/java/pom.xml"]);
 }
 
 #[tokio::test]

@@ -43,7 +43,7 @@ async fn recover(shell: &Shell) {
     assert_eq!(again["merge"]["report"]["discarded"], json!([]));
     shell.ok(printed.rsplit_once("merganser ").unwrap().1.trim()).await;
     assert_eq!(document(shell, "docs a").await, json!({ "title": "theirs", "owner": "ben", "due": 5 }));
-    assert_eq!(shell.json("del docs a --context-file seen").await["value_remains"], true);
+    shell.fails("del docs a --context-file seen", 6, "changed").await;
 }
 
 async fn watch(shell: &Shell) {

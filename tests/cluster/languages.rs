@@ -163,9 +163,9 @@ fn a_missing_toolchain_is_named_with_a_way_to_install_it() {
         ("rust", "cargo", "https://rustup.rs"),
         ("c", "zig", "pip install ziglang"),
         ("go", "go", "brew install go"),
-        ("assemblyscript", "node", "apt install nodejs npm"),
-        ("js", "node", "apt install nodejs npm"),
-        ("ts", "node", "apt install nodejs npm"),
+        ("assemblyscript", "node", "https://nodejs.org"),
+        ("js", "node", "https://nodejs.org"),
+        ("ts", "node", "https://nodejs.org"),
     ] {
         text(&plugin_command(directory.path(), &["new", language, "--lang", language]).output().unwrap());
         let mut build = plugin_command(directory.path(), &["build", language, "--json"]);

@@ -12,6 +12,7 @@ mod application_guide;
 mod backup;
 mod certificates;
 mod changes;
+mod checked_writes;
 mod closed;
 mod conflicts;
 mod crash;

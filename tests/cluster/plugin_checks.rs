@@ -82,8 +82,8 @@ fn warnings_fail_only_if_they_are_denied() {
 async fn a_plugin_that_loses_edits_attaches_only_if_it_declares_that() {
     let directory = tempfile::tempdir().unwrap();
     // This merge takes an array as one value. The settings make it differ from the built-in module.
-    let module =
-        Settings::default().embed_in(include_bytes!("../../plugins/artifacts/0.1.2/json-merge.wasm"));
+    let module = Settings::default()
+        .embed_in(include_bytes!("../../plugin-host/tests/replaced/0.1.2/json-merge.wasm"));
     let file = directory.path().join("lossy.wasm");
     fs::write(&file, module).unwrap();
     let cluster = LocalCluster::start(executable()).await.unwrap();

@@ -44,13 +44,10 @@ async fn exhaustive_five_nodes_restored_from_rolling_copies_serve_every_key() {
     let cluster = LocalCluster::start_in(executable(), dev.path(), 5).await.unwrap();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
     for key in (0..KEYS).map(|key| key.to_string()) {
-        // Until the nodes have connected, fallback replicas may answer, and they lack the key.
-        eventually("a key is read", async || {
-            let entry = client.keyspace("kept").get(key.clone()).await?;
-            anyhow::ensure!(entry.value()?.is_some_and(|value| value == key.as_bytes()), "{key} is missing");
-            Ok(())
-        })
-        .await;
+        // A read may fail until the nodes have compared their copies, but its first answer must be right.
+        let entry =
+            eventually("a key is read", async || Ok(client.keyspace("kept").get(key.clone()).await?)).await;
+        assert!(entry.value().unwrap().is_some_and(|value| value == key.as_bytes()), "{key} is missing");
     }
     assert!(names.iter().all(|name| !data(name).join("RESTORED").exists()), "the marker counts once");
 

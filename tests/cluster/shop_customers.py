@@ -21,13 +21,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from shop import TEMPORARY, LoggedOut, Shop, parse, repeat
 
 import merganser
-
-T = TypeVar("T")
 
 CUSTOMERS = 6
 # Each round has two new items. Every customer wants one or two of each, so some get none.
@@ -61,7 +58,7 @@ def connect(kind: type[Shop], first_node: int, login_seconds: float = 1800) -> S
     return kind(",".join(nodes[first:] + nodes[:first]), os.environ["MERGANSER_TLS"], login_seconds)
 
 
-def at_once(*calls: Callable[[], T]) -> list[T]:
+def at_once[T](*calls: Callable[[], T]) -> list[T]:
     with ThreadPoolExecutor(len(calls)) as pool:
         return list(pool.map(lambda call: call(), calls))
 
@@ -78,7 +75,7 @@ class Customers:
         self.orders: dict[str, Order] = {}
         self.ended_logins: list[str] = []
 
-    def call(self, method: Callable[..., T], *arguments: object) -> T:
+    def call[T](self, method: Callable[..., T], *arguments: object) -> T:
         def attempt() -> T:
             try:
                 return method(*arguments)

@@ -9,7 +9,7 @@ import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websoc
 import * as Automerge from "@automerge/automerge";
 import { HocuspocusProvider } from "@hocuspocus/provider";
 import { Server } from "@hocuspocus/server";
-import { Keyspace, NotFound } from "merganser";
+import { Changed, Keyspace, NotFound } from "merganser";
 import { AutomergeRemote } from "merganser/automerge";
 import { AutomergeRepoAdapter } from "merganser/automerge-repo";
 import { MerganserExtension } from "merganser/hocuspocus";
@@ -99,7 +99,9 @@ async function deleteDocument(keyspace, name, entry) {
   const options = { read: "all", write: "all", strict: true };
   entry ??= await keyspace.get(name, options);
   for (let attempt = 0; entry.exists && attempt < 10; attempt++) {
-    await entry.delete(options);
+    await entry.delete(options).catch((error) => {
+      if (!(error instanceof Changed)) throw error;
+    });
     entry = await keyspace.get(name, options);
   }
   assert.ok(!entry.exists);
@@ -151,6 +153,44 @@ describe("remotes", () => {
     assert.ok(!(await keyspace.get(doc.guid)).exists);
     await open({ create: true }).close(patience);
     assert.ok((await keyspace.get(doc.guid)).exists);
+  });
+
+  test("a Yjs copy is not merged into a new document from its template", async () => {
+    await cluster.createKeyspaces("yjs");
+    const keyspace = cluster.db.keyspace("yjs");
+    const open = (doc, options) => new YjsRemote(keyspace, "letter", doc, { onError: () => {}, ...options });
+    const copyOf = (original) => {
+      const copy = new Y.Doc();
+      Y.applyUpdate(copy, Y.encodeStateAsUpdate(original));
+      return copy;
+    };
+    const [template, docs] = [new Y.Doc(), {}];
+    template.getMap().set("template", 1);
+    for (const field of ["old", "new"]) {
+      await deleteDocument(keyspace, "letter");
+      docs[field] = copyOf(template);
+      docs[field].getMap().set(field, 1);
+      await open(docs[field], { create: true }).close(patience);
+    }
+    await assert.rejects(open(copyOf(docs.old)).close(patience), isNotFound);
+    await open(copyOf(docs.new)).close(patience);
+    const { result } = await keyspace.queryPartial("letter", "?json");
+    assert.deepEqual(JSON.parse(result), { "": { template: 1, new: 1 } });
+  });
+
+  test("an Automerge copy is not merged into a new document from its template", { skip: !isLong }, async () => {
+    await cluster.createKeyspaces("automerge");
+    const keyspace = cluster.db.keyspace("automerge");
+    const sync = (doc, options) => new AutomergeRemote(keyspace, "letter", options).sync(doc, patience);
+    const [template, saved] = [Automerge.save(Automerge.from({ template: 1 })), {}];
+    for (const field of ["old", "new"]) {
+      await deleteDocument(keyspace, "letter");
+      const doc = Automerge.change(Automerge.load(template), (fields) => (fields[field] = 1));
+      saved[field] = Automerge.save(await sync(doc, { create: true }));
+    }
+    await assert.rejects(sync(Automerge.load(saved.old)), isNotFound);
+    assert.deepEqual(await sync(Automerge.load(saved.new)), { template: 1, new: 1 });
+    assert.deepEqual(Automerge.load((await keyspace.get("letter")).value), { template: 1, new: 1 });
   });
 
   test("a keyspace that keeps deleted content gets it from any document", async () => {

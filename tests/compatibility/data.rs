@@ -2,19 +2,16 @@
 //!
 //! `record-data.sh` creates the fixtures with the released programs, and describes their contents.
 
-use crate::fixture::{Cluster, NODES};
+use crate::fixture::{Cluster, NODES, files};
 use crate::release::Release;
 use merganser_core::model::storage_key;
 use merganser_storage::fs::os::OsFs;
 use merganser_storage::{Db, Durability, NewestWins, NoSink, Op, Options, Record};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Output;
 use std::sync::Arc;
 
-const DATA: &str = "data.tar.gz";
+pub(crate) const DATA: &str = "data.tar.gz";
 const DATACENTERS: &str = "datacenters.tar.gz";
 
 fn check_release_data(release: &str) {
@@ -86,20 +83,9 @@ fn released_datacenters_and_conflict_logs_open() {
     }
 }
 
-/// Upgrades a `json-merge` keyspace that has an open conflict.
+/// Lets a `json-merge` keyspace that has an open conflict merge at write.
 fn upgrade_to_merging_at_write(cluster: &mut Cluster) {
-    let json = |output: Output| serde_json::from_slice::<Value>(&output.stdout).unwrap();
-    let released = json(cluster.run(0, "keyspace show edits"));
-    let early = json(cluster.run(0, "keyspace create early --policy json-merge --copies eu=2"));
-    assert_eq!(early["merge"], "read");
-    assert_eq!(early["plugin_hash"], released["plugin_hash"]);
-    let upgrade = "keyspace update edits --policy json-merge --merge write";
-    assert!(json(cluster.run(0, upgrade)).to_string().contains("cluster finalize"));
-
-    cluster.write(0, "cluster finalize");
-    let upgraded = json(cluster.run(0, upgrade));
-    assert_eq!(upgraded["merge"], "write");
-    assert_ne!(upgraded["plugin_hash"], released["plugin_hash"]);
+    cluster.expect(0, "keyspace update edits --merge write", &serde_json::json!({ "merge": "write" }));
     cluster.expect(0, r#"patch edits one {"rye":2}"#, &serde_json::json!({ "siblings": 1 }));
     let merged: Value = serde_json::from_str(&cluster.sibling_values("edits one")[0]).unwrap();
     assert_eq!(merged, serde_json::json!({ "eggs": 6, "milk": 1, "rye": 2 }));
@@ -122,15 +108,11 @@ fn released_backups_restore() {
         cluster.start();
         cluster.wait_until_connected();
         cluster.write(0, "backup restore backup");
+        cluster.is_finalized = true;
         cluster.expect_recorded_answers("restored-answers", 5);
         cluster.expect(0, "keyspace show edits", &serde_json::json!({ "merge": "read" }));
         assert_eq!(cluster.sibling_values("plain large"), [large_value()]);
     }
-}
-
-fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.is_file()).map(|path| (path.clone(), fs::read(path).unwrap())).collect()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Continues to use what a release stored in the formats of protocol 8, before and after `cluster finalize`.
+//! Continues to use what a release stored of documents, atomic keys and feeds, before and after `cluster finalize`.
 //!
 //! The fixture has a key `before` and an equal key `after` in each keyspace. Directories of the same names hold the
 //! contexts, request id and cursor that the release's clients had saved.
@@ -8,8 +8,7 @@ use crate::release::Release;
 use serde_json::{Value, json};
 use std::fs;
 
-const PLUGINS: [(&str, &str); 4] =
-    [("documents", "json-merge"), ("notes", "yjs"), ("counters", "pn-counter"), ("sets", "or-set")];
+const WITH_PLUGINS: [&str; 4] = ["documents", "notes", "counters", "sets"];
 /// The exit code of a write whose condition does not hold.
 const CHANGED: i32 = 6;
 
@@ -25,10 +24,12 @@ fn released_documents_atomic_keys_and_feeds_work() {
         wait_for_plugins(&mut cluster);
         use_everything(&mut cluster, "before");
         cluster.write(0, "cluster finalize");
+        cluster.is_finalized = true;
+        wait_for_plugins(&mut cluster);
         use_everything(&mut cluster, "after");
         // This cursor was last saved by this build, but before the finalization.
         assert_eq!(changes(&cluster, "before")["after"], "changed");
-        upgrade_plugins(&mut cluster);
+        write_again(&mut cluster);
     }
 }
 
@@ -115,12 +116,8 @@ fn restore_backup(cluster: &Cluster, key: &str) {
     assert_eq!(yjs_text(cluster, &notes, key), ['1']);
 }
 
-/// Attaches the current built-in modules, which must continue from the states of the released ones.
-fn upgrade_plugins(cluster: &mut Cluster) {
-    for (keyspace, plugin) in PLUGINS {
-        cluster.write(0, &format!("keyspace set {keyspace} --policy {plugin}"));
-    }
-    wait_for_plugins(cluster);
+/// Continues from what this build has made of the released states.
+fn write_again(cluster: &mut Cluster) {
     repeat_increment(cluster, "after");
     cluster.write(0, "apply counters after +1");
     assert_eq!(query(cluster, "counters after"), "7");
@@ -132,7 +129,7 @@ fn upgrade_plugins(cluster: &mut Cluster) {
 }
 
 fn wait_for_plugins(cluster: &mut Cluster) {
-    for (keyspace, _) in PLUGINS {
+    for keyspace in WITH_PLUGINS {
         for node in 0..NODES.len() {
             cluster.wait_for(node, &format!("keyspace show {keyspace}"), "no waiting node", |shown| {
                 shown["waiting"] == json!([])

@@ -1,11 +1,13 @@
 //! Runs nodes of this build on the data directories that `record-data.sh` has saved.
 
-use crate::release::{program, releases_dir};
+use crate::release::{Release, program, releases_dir};
+use merganser_core::model::catalog::CONFLICT_LOG_MS_DEFAULT;
 use merganser_launcher::{Port, Process};
+use merganser_plugin_host::{PluginHash, built_in, interim};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -25,9 +27,15 @@ pub(crate) struct Cluster {
     /// Declared first, so that the nodes are killed before their files are removed.
     nodes: Vec<Process>,
     pub(crate) dir: tempfile::TempDir,
+    /// The program that nodes and commands are started with.
+    pub(crate) program: PathBuf,
     /// For each node: the client, peer and admin port.
     ports: Vec<[u16; 3]>,
     clock_offset_ms: i64,
+    /// Whether the release is too old to roll from, so that the first start finalizes the cluster.
+    is_migrated: bool,
+    /// Whether the cluster has the newest protocol, and with it the current built-in modules.
+    pub(crate) is_finalized: bool,
 }
 
 /// Replaces the recorded ports of a configuration. Each is replaced once, because a new port may have the number
@@ -71,7 +79,16 @@ impl Cluster {
             let config = fs::read_to_string(&path).unwrap();
             fs::write(path, with_ports(&config, &ports)).unwrap();
         }
-        Cluster { dir, ports, nodes, clock_offset_ms: 0 }
+        let is_migrated = Release::all().last().is_some_and(|last| last.name != release);
+        Cluster {
+            dir,
+            program: program().into(),
+            ports,
+            nodes,
+            clock_offset_ms: 0,
+            is_migrated,
+            is_finalized: is_migrated,
+        }
     }
 
     /// Lets the nodes' clocks continue from the end of the recording, because a conflict log expires.
@@ -82,7 +99,7 @@ impl Cluster {
     }
 
     pub(crate) fn program(&self) -> Command {
-        let mut command = Command::new(program());
+        let mut command = Command::new(&self.program);
         command.current_dir(self.dir.path());
         command
     }
@@ -102,10 +119,28 @@ impl Cluster {
     }
 
     pub(crate) fn start(&mut self) {
-        for node in 0..NODES.len() {
-            let mut command = self.serve(node);
-            self.nodes[node].start(&mut command).unwrap();
+        (0..NODES.len()).for_each(|node| self.start_node(node));
+    }
+
+    pub(crate) fn start_node(&mut self, node: usize) {
+        let mut command = self.serve(node);
+        self.nodes[node].start(&mut command).unwrap();
+    }
+
+    pub(crate) fn wait_for_log(&mut self, node: usize, event: &str) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let log = fs::read_to_string(self.log(node)).unwrap();
+            if log.contains(event) {
+                return;
+            }
+            assert!(self.nodes[node].peek_exit().unwrap().is_none() && Instant::now() < deadline, "{log}");
+            std::thread::sleep(Duration::from_millis(10));
         }
+    }
+
+    pub(crate) fn peer_port(&self, node: usize) -> u16 {
+        self.ports[node][1]
     }
 
     pub(crate) fn kill(&mut self) {
@@ -160,16 +195,33 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn expect_recorded_answers(&mut self, file: &str, more_than: usize) {
+    /// Returns the commands in a file of answers, each with what this build must print.
+    pub(crate) fn recorded_answers(&self, file: &str) -> Vec<(String, Value)> {
         let answers = fs::read_to_string(self.dir.path().join(file)).unwrap();
-        assert!(answers.lines().count() > more_than);
-        for (arguments, answer) in answers.lines().map(|line| line.split_once('\t').unwrap()) {
+        let expected = |(arguments, answer): (&str, &str)| {
             let mut answer: Value = serde_json::from_str(answer).unwrap();
             if arguments.starts_with("query ") {
                 // A query fails if its key is unresolved, and so prints no resolution.
                 answer.as_object_mut().unwrap().remove("resolution");
             }
-            (0..NODES.len()).for_each(|node| self.expect(node, arguments, &answer));
+            answer
+                .get_mut("resolution")
+                .into_iter()
+                .for_each(|it| name_current_module(it, self.is_finalized));
+            name_current_module(&mut answer, self.is_finalized);
+            if self.is_migrated && arguments.starts_with("keyspace show ") {
+                add_default_log(&mut answer);
+            }
+            (arguments.to_owned(), answer)
+        };
+        answers.lines().map(|line| expected(line.split_once('\t').unwrap())).collect()
+    }
+
+    pub(crate) fn expect_recorded_answers(&mut self, file: &str, more_than: usize) {
+        let answers = self.recorded_answers(file);
+        assert!(answers.len() > more_than);
+        for (arguments, answer) in answers {
+            (0..NODES.len()).for_each(|node| self.expect(node, &arguments, &answer));
         }
     }
 
@@ -195,6 +247,36 @@ impl Cluster {
             siblings.map(|sibling| sibling["value"]["data"].as_str().unwrap().to_owned()).collect();
         values.sort();
         values
+    }
+}
+
+/// Returns the contents of a directory's files. The plugin cache and the lock file hold no data, and are left out.
+pub(crate) fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let files = paths.filter(|path| path.is_file() && !path.ends_with("LOCK"));
+    files.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+}
+
+/// Changes an answer that names a replaced built-in module to what a node says once it has attached the current one.
+fn name_current_module(answer: &mut Value, is_finalized: bool) {
+    let is_named = |hash: PluginHash| answer["plugin_hash"] == hash.to_string();
+    let newest = built_in().iter().find(|plugin| plugin.replaces().any(is_named));
+    let current = newest.map(|newest| {
+        interim().iter().find(|plugin| !is_finalized && plugin.name == newest.name).unwrap_or(newest)
+    });
+    if let Some(current) = current.filter(|current| !is_named(current.hash)) {
+        answer["plugin_hash"] = current.hash.to_string().into();
+        answer.as_object_mut().unwrap().retain(|name, _| name != "policy_epoch" && name != "revision");
+    }
+}
+
+/// Changes a keyspace's settings to those after a finalization, if that starts its conflict log.
+fn add_default_log(shown: &mut Value) {
+    let policy = shown["policy"].as_str().unwrap();
+    let has_siblings = policy == "siblings" || policy.starts_with("resolver:");
+    if has_siblings && shown["merge"] != "write" && shown["conflict_log_ms"].as_u64().unwrap_or(0) == 0 {
+        shown["conflict_log_ms"] = CONFLICT_LOG_MS_DEFAULT.into();
+        shown.as_object_mut().unwrap().remove("revision");
     }
 }
 

@@ -10,6 +10,7 @@ mod fixture;
 #[allow(warnings, clippy::all)]
 #[path = "releases/0.1.4/mod.rs"]
 mod last_release;
+mod migration;
 mod programs;
 mod release;
 mod rolling;

@@ -145,7 +145,7 @@ pub(crate) async fn an_unreachable_datacenter_is_not_left(
 }
 
 pub(crate) async fn an_unknown_datacenter_is_refused(driver: &mut Driver, script: &Script) -> Result<()> {
-    for (datacenters, known) in [(["us", "eu", "eu"], "eu, us"), ([""; 3], "default")] {
+    for (datacenters, known) in [(["us", "eu", "eu"], "eu, us"), (["default"; 3], "default")] {
         script.place(datacenters, None);
         let mut reply = driver.send(&connect_to(script, &[0], json!({"local_datacenter": "ap"}))).await?;
         if reply.get("ok").is_some() {
@@ -159,7 +159,7 @@ pub(crate) async fn an_unknown_datacenter_is_refused(driver: &mut Driver, script
     script.exactly::<0>().map(drop)
 }
 
-pub(crate) async fn an_older_node_is_in_default(driver: &mut Driver, script: &Script) -> Result<()> {
+pub(crate) async fn the_default_datacenter_can_be_named(driver: &mut Driver, script: &Script) -> Result<()> {
     driver.ok(connect_to(script, &[0], json!({"local_datacenter": "default"}))).await?;
     uses_exactly(driver, script, &[0, 1, 2]).await
 }

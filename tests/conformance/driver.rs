@@ -10,6 +10,8 @@ use tokio::{
 };
 
 pub(crate) const CLIENTS: [&str; 5] = ["rust", "python", "python-asyncio", "typescript", "go"];
+/// The manual's recipe for generated stubs. Its driver can only connect and increment.
+pub(crate) const JAVA: &str = "java";
 
 /// The exit status of a `run` script whose language is not prepared.
 const UNPREPARED: i32 = 77;
@@ -37,10 +39,11 @@ impl Driver {
         Driver { client, kind: Kind::Stateless(Box::new(driver)) }
     }
 
-    /// Starts the driver of one of [`CLIENTS`], or says why it is skipped.
+    /// Starts the driver of one of [`CLIENTS`] or of [`JAVA`], or says why it is skipped.
     pub(crate) async fn start(client: &'static str) -> Option<Driver> {
         if let Ok(chosen) = std::env::var("MERGANSER_CLIENTS") {
-            assert!(chosen.split(',').all(|name| CLIENTS.contains(&name)), "the clients are {CLIENTS:?}");
+            let is_known = |name| CLIENTS.contains(&name) || name == JAVA;
+            assert!(chosen.split(',').all(is_known), "the clients are {CLIENTS:?} and {JAVA}");
             if chosen.split(',').all(|name| name != client) {
                 say(&format!("skipped the {client} client: it is not in MERGANSER_CLIENTS"));
                 return None;
@@ -49,12 +52,12 @@ impl Driver {
         if client == "rust" {
             return Some(Driver { client, kind: Kind::Rust(Box::default()) });
         }
-        let language = client.trim_end_matches("-asyncio");
         // A driver without input ends at once.
         let status = program(client).stdin(Stdio::null()).status().await.unwrap();
         if status.code() == Some(UNPREPARED) {
-            let reason = format!("the {client} client: run clients/{language}/check first");
-            let is_required = std::env::var("MERGANSER_TOOLCHAINS").is_ok_and(|value| value == "required");
+            let reason = format!("the {client} client: run {}/check first", directory(client));
+            let variable = if client == JAVA { "MERGANSER_JAVA" } else { "MERGANSER_TOOLCHAINS" };
+            let is_required = std::env::var(variable).is_ok_and(|value| value == "required");
             assert!(!is_required, "cannot test {reason}");
             say(&format!("skipped {reason}"));
             return None;
@@ -121,9 +124,17 @@ impl Driver {
     }
 }
 
+/// Returns the directory of a client's `check` and `run` scripts.
+fn directory(client: &str) -> String {
+    match client {
+        JAVA => "examples/java".to_owned(),
+        _ => format!("clients/{}", client.trim_end_matches("-asyncio")),
+    }
+}
+
 fn program(client: &str) -> Command {
-    let (language, variant) = client.split_at(client.find('-').unwrap_or(client.len()));
-    let mut command = Command::new(file(&format!("clients/{language}/run")));
+    let variant = client.find('-').map_or("", |start| &client[start..]);
+    let mut command = Command::new(file(&format!("{}/run", directory(client))));
     command.arg(format!("driver{variant}")).kill_on_drop(true);
     command
 }

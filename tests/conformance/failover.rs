@@ -7,7 +7,7 @@ use crate::{
     tables,
 };
 use anyhow::{Context as _, Result, ensure};
-use merganser_proto::v1::{self, quorum::Strictness};
+use merganser_proto::v1;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -63,25 +63,20 @@ pub(crate) async fn a_slow_write_gets_the_whole_attempt(driver: &mut Driver, scr
     .await
 }
 
-/// A slow node still answers probes. An older one hangs, but could store the write until its attempt ends.
+/// A slow node still answers probes.
 /// An operation also stays if a module could not cancel its duplicate.
-pub(crate) async fn a_write_stays_at_a_slow_or_older_node(
-    driver: &mut Driver,
-    script: &Script,
-) -> Result<()> {
+pub(crate) async fn a_write_stays_at_a_slow_node(driver: &mut Driver, script: &Script) -> Result<()> {
     // Each case waits for a whole attempt.
     if !merganser_long_tests::exhaustive() {
         return Ok(());
     }
-    for (write, answer, is_older, cancels_duplicates) in [
-        (ada().put("milk", "blind"), Answer::Silence, false, false),
-        (ada().apply("+1"), Answer::Silence, false, true),
-        (ada().apply("+1"), Answer::Hang(Hang::Paused), false, false),
-        (ada().put("milk", "blind"), Answer::Hang(Hang::Paused), true, true),
+    for (write, answer, cancels_duplicates) in [
+        (ada().put("milk", "blind"), Answer::Silence, false),
+        (ada().apply("+1"), Answer::Silence, true),
+        (ada().apply("+1"), Answer::Hang(Hang::Paused), false),
     ] {
         let hangs = matches!(answer, Answer::Hang(_));
         script.state().cancels_duplicate_operations = cancels_duplicates;
-        script.state().ignores_store_by = is_older;
         eventually(async || {
             script.answer([answer.clone(), Answer::failure("overloaded")]);
             connect(driver, script, json!({"attempts_max": 2})).await?;
@@ -102,20 +97,32 @@ pub(crate) async fn an_unacknowledged_write_moves_on(driver: &mut Driver, script
     let mut failure = tables::failures()["uncertain_dot_3"].clone();
     failure["cause"] = i32::from(v1::uncertain::Cause::Unacknowledged).into();
     let problem = tables::problem(&failure).context("not a problem")?;
-    for (write, is_older, cancels_duplicates, moves) in [
-        (ada().put("milk", "blind"), true, true, false),
-        (ada().apply("+1"), false, true, true),
-        (ada().apply("+1"), false, false, false),
-        (ada().put("milk", "blind"), false, false, true),
+    for (write, cancels_duplicates, moves) in [
+        (ada().apply("+1"), true, true),
+        (ada().apply("+1"), false, false),
+        (ada().put("milk", "blind"), false, true),
     ] {
         script.state().cancels_duplicate_operations = cancels_duplicates;
-        script.state().ignores_store_by = is_older;
         script.connect(driver, json!({})).await?;
         script.answer([Answer::Problem(problem.clone())]);
         driver.ok(write).await?;
         let [first, retry] = script.exactly()?;
         ensure!((retry.node != first.node) == moves, "expected to move: {moves}; {first:?}, then {retry:?}");
     }
+    Ok(())
+}
+
+pub(crate) async fn an_old_node_gets_no_write(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.answer([]);
+    script.state().ignores_store_by = true;
+    script.connect(driver, json!({"attempts_max": 2})).await?;
+    let reply = driver.send(&ada().put("milk", "blind")).await?;
+    same!(reply["error"], "unavailable");
+    ensure!(reply["message"].to_string().contains("too old"), "{reply}");
+    let [] = script.exactly()?;
+
+    script.state().ignores_store_by = false;
+    driver.ok(ada().put("milk", "blind")).await?;
     Ok(())
 }
 
@@ -140,38 +147,22 @@ pub(crate) async fn explicit_limits_hold(driver: &mut Driver, script: &Script) -
     Ok(())
 }
 
-pub(crate) async fn a_primary_confirms_a_missing_key(driver: &mut Driver, script: &Script) -> Result<()> {
-    let reply = |values, fallbacks: usize| {
-        let replicas = vec!["d".to_owned(), "e".to_owned()];
-        let acks = v1::Acks {
-            sloppy: fallbacks > 0,
-            stand_ins: replicas[..fallbacks].to_vec(),
-            replicas,
-            ..Default::default()
-        };
-        Answer::Get(v1::GetReply { acks: Some(acks), ..found(values, "") })
-    };
+pub(crate) async fn a_read_leaves_a_node_without_primaries(
+    driver: &mut Driver,
+    script: &Script,
+) -> Result<()> {
     let cut_off = || Answer::failure("not_enough_replicas");
-    script.connect(driver, json!({})).await?;
+    let milk = || Answer::Get(found(&["milk"], ""));
+    script.connect(driver, json!({"attempts_max": 3})).await?;
 
-    script.answer([reply(&[], 2), cut_off(), reply(&["milk"], 0)]);
+    script.answer([cut_off(), cut_off(), milk()]);
     same!(driver.ok(ada().get()).await?["values"], json!(["milk"]));
-    let [_, _, last] = script.exactly()?;
-    same!(last.get()?.read.map(|read| read.strictness()), Some(Strictness::Strict));
 
-    script.answer([reply(&[], 2), reply(&["milk"], 0)]);
+    script.answer([cut_off(), milk()]);
     let batch = json!({"op": "batch_get", "keyspace": "carts", "keys": ["ada"]});
     same!(driver.ok(batch).await?["items"][0]["values"], json!(["milk"]));
 
-    // The key is missing if no node reaches a primary, or if a primary has said so.
-    for answers in [vec![reply(&[], 2), cut_off(), cut_off(), cut_off()], vec![reply(&[], 1)]] {
-        script.answer(answers);
-        same!(driver.ok(ada().get()).await?["values"], json!([]));
-    }
-
-    // A check that runs out of time says nothing about the key.
-    script.connect(driver, json!({"timeout_ms": 1000})).await?;
-    script.answer([reply(&[], 2), Answer::Silence, Answer::Silence, Answer::Silence]);
-    same!(driver.code(ada().get()).await?, "unavailable");
+    script.answer([cut_off(), cut_off(), cut_off()]);
+    same!(driver.code(ada().get()).await?, "not_enough_replicas");
     Ok(())
 }

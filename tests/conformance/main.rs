@@ -53,6 +53,7 @@ mod shopping_list;
 mod stateless;
 mod tables;
 mod topology;
+mod updates;
 mod watch;
 mod wire;
 
@@ -94,15 +95,17 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         retries::a_silent_node_is_left,
         retries::an_abandoned_node_is_left,
         retries::a_drained_node_is_tried_last,
+        retries::an_update_leaves_a_partitioned_node,
         retries::an_unsent_write_is_not_uncertain,
         retries::a_change_is_repeated_only_without_effect,
         retries::a_forgotten_write_ends_at_once,
         failover::a_hung_node_is_left_after_store_by,
         failover::a_slow_write_gets_the_whole_attempt,
-        failover::a_write_stays_at_a_slow_or_older_node,
+        failover::a_write_stays_at_a_slow_node,
         failover::an_unacknowledged_write_moves_on,
+        failover::an_old_node_gets_no_write,
         failover::explicit_limits_hold,
-        failover::a_primary_confirms_a_missing_key,
+        failover::a_read_leaves_a_node_without_primaries,
         operations::marks_follow_an_unknown_effect,
         operations::a_chosen_id_may_be_a_retry,
         operations::earlier_dots_are_named,
@@ -118,7 +121,7 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         wire::a_scan_follows_empty_pages,
         wire::batches_are_split_and_retried,
         wire::a_session_sends_what_it_has_seen,
-        wire::a_session_drops_invalid_contexts,
+        wire::a_client_sends_what_it_has_written,
         merges::an_accepted_base_is_sent,
         merges::the_base_is_sent_on_demand,
         merges::updates_choose_their_check,
@@ -149,7 +152,7 @@ async fn check_either_way(mut driver: Driver, is_pipelined: bool) -> Vec<String>
         datacenters::seeds_serve_if_advertised_addresses_fail,
         datacenters::an_unreachable_datacenter_is_not_left,
         datacenters::an_unknown_datacenter_is_refused,
-        datacenters::an_older_node_is_in_default,
+        datacenters::the_default_datacenter_can_be_named,
     );
     let way = if is_pipelined { "pipelined" } else { "by default" };
     failures.into_iter().map(|failure| format!("{way}, {failure}")).collect()

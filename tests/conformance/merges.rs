@@ -87,38 +87,35 @@ pub(crate) async fn updates_choose_their_check(driver: &mut Driver, script: &Scr
     Ok(())
 }
 
-/// A cluster before protocol 10 would take a rerun for another write.
+/// A keyspace that does not merge at write would take a rerun for another write.
 pub(crate) async fn an_uncertain_edit_runs_once(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({"attempts_max": 3})).await?;
     script.answer(
-        [document(&[BASE])].into_iter().chain(["disk_full", "lost_reply", "changed"].map(Answer::failure)),
+        [Answer::Get(found(&[BASE], "read"))]
+            .into_iter()
+            .chain(["disk_full", "lost_reply", "changed"].map(Answer::failure)),
     );
     same!(driver.code(increment()).await?, "uncertain");
     driver.ok(json!({"op": "retry"})).await?;
     let [_, puts @ ..] = script.exactly::<5>()?;
     for put in &puts {
-        same!((put.put()?.refuse_overlap, put.put()?.update_run()), (true, UpdateRun::Unspecified));
+        same!(put.put()?.if_unchanged_since, "read");
+        same!(put.put()?.update_run(), UpdateRun::Unspecified);
         same!(put.put()?.request_id, puts[0].put()?.request_id);
     }
     Ok(())
-}
-
-/// Like [`document`], in a cluster that accepts reruns.
-fn rerunnable(values: &[&'static str]) -> Answer {
-    let Answer::Get(reply) = document(values) else { unreachable!("a document is read with a get") };
-    Answer::Get(v1::GetReply { accepts_reruns: true, ..reply })
 }
 
 pub(crate) async fn a_rerun_continues_its_request(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({})).await?;
     for values in [vec![BASE], vec![]] {
         script.answer([
-            rerunnable(&values),
+            document(&values),
             Answer::failure("lost_reply"),
             Answer::failure("changed"),
-            rerunnable(&[r#"{"n":5}"#]),
+            document(&[r#"{"n":5}"#]),
             Answer::failure("changed"),
-            rerunnable(&[r#"{"n":7}"#]),
+            document(&[r#"{"n":7}"#]),
         ]);
         driver.ok(increment()).await?;
         let [_, first, retry, _, second, _, third] = script.exactly()?;
@@ -137,8 +134,8 @@ pub(crate) async fn a_rerun_continues_its_request(driver: &mut Driver, script: &
 
 pub(crate) async fn a_failed_rerun_resends_the_put(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({})).await?;
-    for read in [rerunnable(&[BASE, "{}"]), rerunnable(&["not JSON"])] {
-        script.answer([rerunnable(&[BASE]), Answer::failure("lost_reply"), Answer::failure("changed"), read]);
+    for read in [document(&[BASE, "{}"]), document(&["not JSON"])] {
+        script.answer([document(&[BASE]), Answer::failure("lost_reply"), Answer::failure("changed"), read]);
         driver.ok(increment()).await?;
         let [_, first, _, _, last] = script.exactly()?;
         same!(last.put()?.request_id, first.put()?.request_id);
@@ -152,10 +149,10 @@ pub(crate) async fn a_resent_put_keeps_its_check(driver: &mut Driver, script: &S
     script.connect(driver, json!({})).await?;
     for (values, refuse_overlap, condition) in [(vec![BASE], true, ""), (vec![], false, "read")] {
         script.answer([
-            rerunnable(&values),
+            document(&values),
             Answer::failure("lost_reply"),
             Answer::failure("changed"),
-            rerunnable(&["not JSON"]),
+            document(&["not JSON"]),
             Answer::failure("not_enough_replicas"),
             Answer::failure("not_enough_replicas"),
             Answer::failure("changed"),
@@ -174,7 +171,7 @@ pub(crate) async fn a_resent_put_keeps_its_check(driver: &mut Driver, script: &S
 /// `Changed` does not rule out that the first attempt took effect, so the caller must not edit again.
 pub(crate) async fn a_later_retry_keeps_its_check(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({"attempts_max": 1})).await?;
-    script.answer([rerunnable(&[BASE]), Answer::failure("lost_reply"), Answer::failure("changed")]);
+    script.answer([document(&[BASE]), Answer::failure("lost_reply"), Answer::failure("changed")]);
     same!(driver.code(increment()).await?, "uncertain");
     same!(driver.code(json!({"op": "retry"})).await?, "uncertain");
     let [_, _, retry] = script.exactly()?;

@@ -13,13 +13,21 @@ use anyhow::{Context as _, Result, ensure};
 use futures::future::{join_all, try_join_all};
 use merganser_client::{Client, Error, proto::KeyspaceSettings};
 use merganser_examples::local::LocalCluster;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Instant;
 
 /// The nodes on the small side are the first two.
 const CUT: &str = "cut a b | c d e";
-/// A removal that changes nothing.
-const PROBE: &str = r#"{"remove":"eggs"}"#;
+/// An addition that changes nothing.
+const PROBE: &str = r#"{"add":[]}"#;
+/// Each operation of a built-in type that removes something, with its keyspace.
+const REMOVALS: [(&str, &str); 5] = [
+    ("sets", r#"{"remove":"tea"}"#),
+    ("sets", r#"{"clear":true}"#),
+    ("maps", r#"{"remove":"tea"}"#),
+    ("maps", r#"{"clear":true}"#),
+    ("counters", "reset"),
+];
 const CART: &str = r#"{"milk":1}"#;
 
 struct Route<'a> {
@@ -60,14 +68,20 @@ impl Route<'_> {
         Ok(keys.map(|(key, sort_key)| key.with(json!({"sort_key": sort_key}))))
     }
 
-    /// A client's second connection reaches another node than its first, and that has another clock.
-    async fn before(&mut self, cluster: &LocalCluster) -> Result<()> {
+    /// Creates a new client, which remembers no writes.
+    async fn connect(&mut self, cluster: &LocalCluster) -> Result<()> {
         let options =
             json!({"addresses": [self.balancer.address], "follow_topology": false, "pipelined": true});
-        self.driver.ok(with(connect(cluster), options)).await?;
+        self.driver.ok(with(connect(cluster), options)).await.map(drop)
+    }
+
+    /// A client's second connection reaches another node than its first, and that has another clock.
+    async fn before(&mut self, cluster: &LocalCluster) -> Result<()> {
+        self.connect(cluster).await?;
         let [_, edited, _] = self.retried_keys()?;
         let create = edited.with(json!({"write": "all"})).put("{}", "blind");
         self.driver.ok(create).await?;
+        self.driver.ok(self.key_with("counters", 0)?.with(json!({"write": "all"})).apply("+1000")).await?;
         if self.is_library() {
             let increments = self.key("counters")?.op("increments", json!({"count": 16, "concurrency": 8}));
             same!(self.driver.ok(increments).await?["errors"], json!({}));
@@ -75,10 +89,9 @@ impl Route<'_> {
                 let document = self.key(policy.keyspace())?.with(json!({"write": "all"}));
                 self.driver.ok(document.put("{}", "blind")).await?;
             }
-            self.driver
-                .ok(self.key_with("sets", 0)?.with(json!({"write": "all"})).apply(r#"{"add":"jam"}"#))
-                .await?;
         }
+        let far = self.key_with("sets", 0)?.with(json!({"write": "all"}));
+        self.driver.ok(far.apply(r#"{"add":"jam"}"#)).await?;
         Ok(())
     }
 
@@ -93,33 +106,59 @@ impl Route<'_> {
         .await
     }
 
-    async fn during(&mut self) -> Result<()> {
+    /// Checks that the small side refuses a write. The command line discovers all nodes, and would fail over.
+    async fn check_refused(&mut self, write: Value) -> Result<()> {
+        if self.driver.client != "cli" {
+            same!(self.driver.code(write).await?, "not_enough_replicas");
+        }
+        Ok(())
+    }
+
+    /// Only additions succeed on the small side. The large side takes a removal of what the client has added there.
+    async fn remove_across(&mut self) -> Result<()> {
         let mut set = self.key("sets")?;
-        self.move_to(2, false).await?;
+        self.move_to(0, true).await?;
         let added = self.driver.ok(set.apply(r#"{"add":["milk","tea"]}"#)).await?;
         if !self.is_library() {
             set = set.with(json!({"observed": added["observed"]}));
         }
+        self.driver.ok(self.key("maps")?.apply(r#"{"set":{"tea":1}}"#)).await?;
+        for (keyspace, removal) in REMOVALS {
+            self.check_refused(self.key(keyspace)?.apply(removal)).await?;
+        }
+        self.check_refused(set.with(json!({"require_read_quorum": true})).apply(PROBE)).await?;
 
-        self.move_to(0, true).await?;
-        same!(self.driver.ok(set.apply(r#"{"remove":"milk"}"#)).await?["missed_read_quorum"], true);
-        let reply = self.driver.send(&set.with(json!({"require_read_quorum": true})).apply(PROBE)).await?;
+        if self.driver.client != "cli" {
+            self.move_to(2, false).await?;
+        }
+        same!(self.driver.ok(set.apply(r#"{"remove":"milk"}"#)).await?["missed_read_quorum"], false);
+        self.move_to(0, true).await
+    }
+
+    async fn during(&mut self) -> Result<()> {
+        self.remove_across().await?;
+        self.count_without_primaries().await?;
+
+        // This side has only fallback replicas of the key.
+        let far = self.key_with("sets", 0)?;
+        let reply = self.driver.send(&far.op("query", json!({"path": ""}))).await?;
         if self.driver.client == "cli" {
-            // It discovers all nodes, and so fails over to the large side.
-            same!(reply["ok"]["missed_read_quorum"], false);
+            same!(reply["ok"]["result"], r#"["jam"]"#);
         } else {
             same!(reply["error"], "not_enough_replicas");
+            same!(self.driver.code(far.get()).await?, "not_enough_replicas");
         }
 
         if self.is_library() {
             let (merged_at_write, merged_at_read) =
                 (self.key(Policy::Resolver.keyspace())?, self.key(Policy::MergeAtRead.keyspace())?);
             let edit = |key: &Key| key.op("document_edit", json!({"field": "n"}));
-            // These updates have a condition, which this side cannot check.
-            for key in [&merged_at_read, &merged_at_write.with(json!({"sort_key": "new"}))] {
+            // An update is a checked write, which needs a majority of the primaries.
+            for key in [&merged_at_read, &merged_at_write, &merged_at_write.with(json!({"sort_key": "new"}))]
+            {
                 same!(self.driver.code(edit(key)).await?, "not_enough_replicas");
             }
-            for key in [merged_at_write, merged_at_read.with(json!({"if_unchanged": false}))] {
+            for key in [merged_at_write, merged_at_read].map(|key| key.with(json!({"if_unchanged": false}))) {
                 self.driver.ok(edit(&key)).await?;
                 self.driver.ok(edit(&key)).await?;
             }
@@ -129,7 +168,7 @@ impl Route<'_> {
 
     /// Writes on the small side, and repeats the writes on the large side as if their replies had been lost. It
     /// then deletes the documents there.
-    async fn retry_across(&mut self) -> Result<()> {
+    async fn retry_across(&mut self, cluster: &LocalCluster) -> Result<()> {
         let [counter, edited, created] = self.retried_keys()?;
         same!(values(&mut self.driver, &edited).await?, json!(["{}"]));
         let mut sent = Vec::new();
@@ -148,11 +187,31 @@ impl Route<'_> {
             }
             self.driver.ok(write).await?;
         }
+        if self.is_library() {
+            // This side lacks the client's second increment.
+            same!(self.driver.code(counter.op("query", json!({"path": ""}))).await?, "stale");
+            self.connect(cluster).await?;
+        }
         same!(self.driver.ok(counter.op("query", json!({"path": ""}))).await?["result"], "1");
         for document in [edited, created] {
             same!(values(&mut self.driver, &document).await?, json!([CART]));
             self.driver.ok(document.delete("context")).await?;
         }
+        Ok(())
+    }
+
+    /// A client neither reads nor patches a document that lacks its own patch.
+    async fn patch_across(&mut self) -> Result<()> {
+        let document = self.key(Policy::Resolver.keyspace())?.with(json!({"sort_key": "patched"}));
+        let patch = |n: u32| document.op("merge_patch", json!({"json": {"n": n}}));
+        self.move_to(2, false).await?;
+        self.driver.ok(patch(1)).await?;
+        self.move_to(0, true).await?;
+        same!(self.driver.code(document.get()).await?, "stale");
+        same!(self.driver.code(patch(2)).await?, "stale");
+        self.move_to(2, false).await?;
+        self.driver.ok(patch(2)).await?;
+        same!(self.driver.ok(document.op("document_get", json!({}))).await?["json"], json!({"n": 2}));
         Ok(())
     }
 
@@ -179,9 +238,23 @@ impl Route<'_> {
         let connect =
             |nodes: &[String]| with(connect(cluster), json!({"addresses": nodes, "follow_topology": false}));
         driver.ok(connect(&self.nodes[..1])).await?;
-        same!(eventually(async || driver.ok(members.clone()).await).await?["members"], json!([]));
+        same!(driver.code(members.clone()).await?, "not_enough_replicas");
         driver.ok(connect(&self.nodes[..3])).await?;
         same!(driver.ok(members).await?["members"], json!(["jam"]));
+        Ok(())
+    }
+
+    /// The small side has only fallback replicas of this key. They take an increment, but do not know the total.
+    async fn count_without_primaries(&mut self) -> Result<()> {
+        let counter = self.key_with("counters", 0)?;
+        let reply = self.driver.send(&counter.with(json!({"query": ""})).apply("+0")).await?;
+        if self.driver.client == "cli" {
+            // It discovers all nodes, and so fails over to the large side.
+            same!(reply["ok"]["result"], "1000");
+        } else {
+            same!(reply["error"], "not_enough_replicas");
+        }
+        self.driver.ok(counter.apply("+1")).await?;
         Ok(())
     }
 
@@ -189,6 +262,12 @@ impl Route<'_> {
         let query = self.key("sets")?.op("query", json!({"path": "", "read": "all"}));
         eventually(async || {
             same!(self.driver.ok(query.clone()).await?["result"], r#"["tea"]"#);
+            Ok(())
+        })
+        .await?;
+        let total = self.key_with("counters", 0)?.op("query", json!({"path": "", "read": "all"}));
+        eventually(async || {
+            same!(self.driver.ok(total.clone()).await?["result"], "1001");
             Ok(())
         })
         .await?;
@@ -208,8 +287,8 @@ impl Route<'_> {
 }
 
 async fn create_keyspaces(client: &Client) -> Result<()> {
-    let mut keyspaces =
-        vec![("sets", KeyspaceSettings { policy: "lattice:or-set".into(), ..Default::default() })];
+    let of_type = |name: &str| KeyspaceSettings { policy: format!("lattice:{name}"), ..Default::default() };
+    let mut keyspaces = vec![("sets", of_type("or-set")), ("maps", of_type("lww-map"))];
     for policy in [Policy::Lattice, Policy::Resolver, Policy::MergeAtRead] {
         keyspaces.push((policy.keyspace(), policy.settings()));
     }
@@ -257,7 +336,10 @@ async fn run(cluster: &mut LocalCluster) -> Result<()> {
     try_join_all(routes.iter_mut().map(async |it| it.during().await.context(it.driver.client))).await?;
     let libraries = routes.iter().filter(|it| it.is_library());
     try_join_all(libraries.map(async |it| it.read_across(cluster).await.context(it.driver.client))).await?;
-    try_join_all(routes.iter_mut().map(async |it| it.retry_across().await.context(it.driver.client))).await?;
+    try_join_all(routes.iter_mut().map(async |it| it.retry_across(cluster).await.context(it.driver.client)))
+        .await?;
+    let libraries = routes.iter_mut().filter(|it| it.is_library());
+    try_join_all(libraries.map(async |it| it.patch_across().await.context(it.driver.client))).await?;
     cluster.console("heal").await?;
     await_health(cluster).await?;
     try_join_all(routes.iter_mut().map(async |it| it.after().await.context(it.driver.client))).await?;

@@ -54,7 +54,8 @@ pub(crate) async fn each_failure_has_its_next_node(driver: &mut Driver, script: 
             [_] if code == failure["error"] => "no",
             [first, second] if code == "ok" => {
                 same!(second.put()?.request_id, first.put()?.request_id);
-                ensure!(first.put()?.retry_of_ms_ago == 0 && second.put()?.retry_of_ms_ago > 0, "{second:?}");
+                let marks = [first, second].map(|seen| seen.put().is_ok_and(|put| put.retry_of_ms_ago > 0));
+                same!((&name, marks), (&name, [false, failure["unknown"] == true]));
                 if first.node == second.node { "same_node" } else { "other_node" }
             }
             seen => anyhow::bail!("{name} ended with {code} after {} attempts", seen.len()),
@@ -149,11 +150,10 @@ pub(crate) async fn a_slow_plugin_gets_the_remaining_time(
 
     // A get does not fail, but returns its siblings. They are the result if the retry fails.
     let kind = v1::resolution::Kind::Unresolved.into();
-    let typed = v1::Resolution { kind, cause: v1::unresolved::Cause::TimedOut.into(), ..Default::default() };
-    let reason = tables::failures()["plugin_timeout_without_cause"]["reason"].as_str().unwrap().into();
-    let released = v1::Resolution { kind, reason, ..Default::default() };
-    for (resolution, retry) in [(typed, Answer::Healthy), (released, Answer::failure("missing_right"))] {
-        let unmerged = v1::GetReply { resolution: Some(resolution), ..Default::default() };
+    let timed_out =
+        v1::Resolution { kind, cause: v1::unresolved::Cause::TimedOut.into(), ..Default::default() };
+    for retry in [Answer::Healthy, Answer::failure("missing_right")] {
+        let unmerged = v1::GetReply { resolution: Some(timed_out.clone()), ..Default::default() };
         script.answer([Answer::Get(unmerged), retry]);
         driver.ok(ada().get()).await?;
         let [first, second] = script.exactly()?;
@@ -191,6 +191,17 @@ pub(crate) async fn a_drained_node_is_tried_last(driver: &mut Driver, script: &S
         driver.ok(put()).await?;
     }
     let [refused, later @ ..] = script.exactly::<5>()?;
+    let is_soon = |at| at - refused.at < Duration::from_secs(2);
+    ensure!(later.iter().all(|seen| seen.node != refused.node || !is_soon(seen.at)), "{later:?}");
+    Ok(())
+}
+
+/// A partitioned node may still answer gets, with an old value. An update that kept reading there would never succeed.
+pub(crate) async fn an_update_leaves_a_partitioned_node(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    script.answer([Answer::Healthy, Answer::failure("not_enough_replicas"), Answer::failure("changed")]);
+    driver.ok(ada().op("update", json!({"append": "tea"}))).await?;
+    let [_, refused, later @ ..] = script.exactly::<5>()?;
     let is_soon = |at| at - refused.at < Duration::from_secs(2);
     ensure!(later.iter().all(|seen| seen.node != refused.node || !is_soon(seen.at)), "{later:?}");
     Ok(())

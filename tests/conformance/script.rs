@@ -136,7 +136,7 @@ pub(crate) struct State {
     pub(crate) restarts: u64,
     pub(crate) now_calls: usize,
     pub(crate) now_fails: bool,
-    /// Whether the nodes answer `Now` like those of a cluster before protocol 9.
+    /// Whether the nodes answer `Now` like those that are too old for the clients.
     pub(crate) ignores_store_by: bool,
     /// Whether `Now` says that all modules have the `attempts` interface.
     pub(crate) cancels_duplicate_operations: bool,
@@ -187,7 +187,7 @@ impl Script {
             servers.spawn(server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
         }
         let script = Script { addresses, is_pipelined, state, places, _servers: servers };
-        script.place([""; 3], None);
+        script.place(["default"; 3], None);
         script
     }
 
@@ -356,11 +356,12 @@ impl Node {
         Ok(v1::PipelineReply { id: request.id, outcome: Some(outcome) })
     }
 
-    /// Returns a write's reply, whose context names the request's position: `w1`, `w2`, …
+    /// Returns a write's reply, whose context names the request's position: `w1`, `w2`, … So does its
+    /// `primary_copies`.
     fn written(&self) -> v1::WriteReply {
         let counter = self.state.lock().unwrap().seen.len() as u64;
         let (dot, context) = (Some(v1::Dot { actor: u64::MAX, counter }), format!("w{counter}").into());
-        v1::WriteReply { dot, context, siblings: 1, ..Default::default() }
+        v1::WriteReply { dot, context, siblings: 1, primary_copies: counter as u32, ..Default::default() }
     }
 }
 

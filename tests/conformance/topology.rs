@@ -18,7 +18,6 @@ pub(crate) const ROUTED: &str = "routed";
 /// A scripted node as the topology describes it.
 #[derive(Clone)]
 pub(crate) struct Place {
-    /// Empty for a release without datacenters.
     pub(crate) datacenter: &'static str,
     pub(crate) advertised: String,
 }

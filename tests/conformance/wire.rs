@@ -2,7 +2,7 @@
 
 use crate::{
     driver::{Driver, Key},
-    script::{Answer, RUNNING_MS, Script, found},
+    script::{Answer, RUNNING_MS, Script, Seen, found},
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use merganser_proto::v1::{
@@ -249,48 +249,56 @@ pub(crate) async fn batches_are_split_and_retried(driver: &mut Driver, script: &
     Ok(())
 }
 
+/// Returns the contexts and `primary_copies` of a get's session.
+fn session_of(seen: &Seen) -> Result<Value> {
+    let v1::Session { contexts, primary_copies } = seen.get()?.session.clone().unwrap_or_default();
+    let contexts = Vec::from_iter(contexts.iter().map(|context| String::from_utf8_lossy(context)));
+    Ok(json!([contexts, primary_copies]))
+}
+
+pub(crate) async fn a_client_sends_what_it_has_written(driver: &mut Driver, script: &Script) -> Result<()> {
+    script.connect(driver, json!({})).await?;
+    let (key, other) = (ada(), ada().with(json!({"sort_key": "other"})));
+    let elsewhere = ada().with(json!({"keyspace": "orders"}));
+    for command in [
+        key.put("1", "blind"),
+        key.put("2", "blind"),
+        key.get(),
+        key.get(),
+        other.get(),
+        other.get(),
+        elsewhere.get(),
+    ] {
+        driver.ok(command).await?;
+    }
+    let [_, _, after_writes, after_read, _, only_read, other_keyspace] = script.exactly()?;
+    same!(session_of(&after_writes)?, json!([["w1", "w2"], 1]));
+    same!(session_of(&after_read)?, json!([["read"], 1]));
+    for unwritten in [only_read, other_keyspace] {
+        same!(session_of(&unwritten)?, json!([[], 0]));
+    }
+
+    // The node has given the writes up.
+    script.answer([Answer::Get(v1::GetReply::default())]);
+    same!(driver.ok(key.get()).await?["values"], json!([]));
+    driver.ok(key.get()).await?;
+    same!(session_of(&script.exactly::<2>()?[1])?, json!([[], 0]));
+    Ok(())
+}
+
 pub(crate) async fn a_session_sends_what_it_has_seen(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({})).await?;
     let key = ada().with(json!({"session": true}));
     let other = key.with(json!({"sort_key": "other"}));
-    for command in
-        [key.put("1", "blind"), key.put("2", "blind"), key.get(), key.get(), other.get(), ada().get()]
-    {
+    for command in [key.put("1", "blind"), key.get(), key.get(), other.get(), other.get(), ada().get()] {
         driver.ok(command).await?;
     }
-    let [_, _, after_writes, after_read, other_key, without_session] = script.exactly()?;
-    let mut covered = after_writes.get()?.at_least.clone();
-    covered.sort();
-    same!(covered, ["w1", "w2"]);
-    same!(after_read.get()?.at_least, ["read"]);
-    same!([other_key.get()?.at_least.len(), without_session.get()?.at_least.len()], [0, 0]);
-
-    script.answer(vec![Answer::Get(v1::GetReply { heeds_at_least: false, ..found(&["old"], "old") }); 10]);
-    same!(driver.code(key.get()).await?, "server");
-    Ok(())
-}
-
-pub(crate) async fn a_session_drops_invalid_contexts(driver: &mut Driver, script: &Script) -> Result<()> {
-    script.connect(driver, json!({})).await?;
-    let [key, other, unseen] =
-        ["ada", "bob", "eve"].map(|key| Key::new("carts", key).with(json!({"session": true})));
-    // Each refused request, and how many contexts of another key the session keeps.
-    let rows = [
-        (key.get(), 0),
-        (key.op("query", json!({"path": ""})), 0),
-        (key.op("batch_get", json!({"keys": ["ada"]})), 0),
-        (ada().put("milk", "entry"), 0),
-        (unseen.get(), 1),
-    ];
-    for (command, kept) in rows {
-        driver.ok(other.get()).await?;
-        driver.ok(key.get()).await?;
-        script.answer([Answer::failure("invalid_context")]);
-        let reply = driver.send(&command).await?;
-        same!(reply.pointer("/ok/items/0").unwrap_or(&reply)["error"], "invalid_context");
-        driver.ok(other.get()).await?;
-        same!((&command, script.exactly::<2>()?[1].get()?.at_least.len()), (&command, kept));
+    let [_, after_write, after_read, _, only_read, without_session] = script.exactly()?;
+    same!(session_of(&after_write)?, json!([["w1"], 1]));
+    for read in [after_read, only_read] {
+        same!(session_of(&read)?, json!([["read"], 0]));
     }
+    same!(session_of(&without_session)?, json!([[], 0]));
     Ok(())
 }
 
@@ -312,12 +320,7 @@ pub(crate) async fn requests_share_lookups(driver: &mut Driver, script: &Script)
 /// The node's clock is far behind the client's, so a remaining time alone would end the value at once.
 pub(crate) async fn an_update_sends_the_expiry(driver: &mut Driver, script: &Script) -> Result<()> {
     script.connect(driver, json!({})).await?;
-    let rows = [
-        ([Some(9_000), Some(7_000)], Some(9_000), Some(1)),
-        ([Some(9_000), Some(0)], None, Some(0)),
-        // A node of an earlier release reports no expiry.
-        ([None, None], None, None),
-    ];
+    let rows = [([Some(9_000), Some(7_000)], Some(9_000), None), ([Some(9_000), Some(0)], None, Some(0))];
     for (expiries, expires_at_ms, ttl_ms) in rows {
         let mut reply = found(&["milk", "tea"], "read");
         for (sibling, expiry) in reply.siblings.iter_mut().zip(expiries) {

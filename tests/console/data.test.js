@@ -341,7 +341,7 @@ test("an edit of a lattice keeps its expiry", async () => {
   await assertExpiry("lattice", "k", at);
 });
 
-test("an edit that leaves a conflict, and a delete that leaves a value, say so", async () => {
+test("an edit that leaves a conflict, and a delete that would leave a value, say so", async () => {
   await put("texts", "overlap", "one\n");
   await showKey("texts", "overlap");
   await beginEdit("mine\n");
@@ -355,8 +355,11 @@ test("an edit that leaves a conflict, and a delete that leaves a value, say so",
   await showKey("hits", "kept");
   await press("Delete");
   await send("POST", "hits/keys/kept/apply", "+1");
-  await submit("Delete");
-  await sees("The key still has a value", page.locator(".toast.warn"));
+  await press("Delete");
+  await sees("Nothing was written, because the key has changed meanwhile");
+  await press("Cancel");
+  await sees("11", card("Value"));
+  assertClean(412);
 });
 
 test("a replicated type that lacks writes shows the reason instead of a value", async () => {
@@ -426,6 +429,15 @@ test("during a partition, writes keep their conditions and expiries", async (t) 
     await sees(/^ *3$/, card("Value"));
     await sees("expires", card("Value"));
   }
+
+  await showKey("hits", "cut");
+  await page.getByLabel("Via node").selectOption("c");
+  await sees("no answer", card("Replicas").getByRole("row", { name: /^a / }));
+  await press("Apply an operation");
+  await field("Operation").fill("reset");
+  await field(ONE_SIDE).check();
+  await submit("Apply");
+  await sees("Applied without reading a quorum", page.locator(".toast.warn"));
   assertClean(503);
 
   await put("lww", "unseen", "v");

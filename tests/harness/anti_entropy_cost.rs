@@ -86,6 +86,7 @@ fn state(number: u32, again: bool) -> KeyState {
         request: None,
         receipt: None,
         expires_at: None,
+        created: Millis(0),
         ancestry: None,
     };
     let (first, second) = (2 * u64::from(number) + 1, 2 * u64::from(number) + 2);

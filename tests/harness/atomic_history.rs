@@ -1,5 +1,6 @@
 //! What clients sent to atomic keys, and what they were told. C48 to C50 judge nothing else.
 
+use crate::document::Document;
 use bytes::Bytes;
 use merganser_core::model::version::{Ballot, SKEW_MS_MAX};
 use std::collections::BTreeSet;
@@ -120,14 +121,14 @@ impl Write {
 }
 
 impl AtomicHistory {
-    /// Returns the value of a put.
+    /// Returns the value of a put. It is a document with one field, so that any two edits overlap.
     pub fn value_of(write: WriteIndex) -> Bytes {
-        write.to_string().into()
+        Document { fields: [(0, write as u64)].into(), ..Document::default() }.encode()
     }
 
     /// Returns the put of this key that has this value, if there is one.
     pub fn put_of(&self, key: usize, value: &[u8]) -> Option<WriteIndex> {
-        let index: usize = std::str::from_utf8(value).ok()?.parse().ok()?;
+        let index = *Document::decode(value)?.fields.get(&0)? as usize;
         self.writes.get(index).is_some_and(|write| write.key == key && !write.is_delete).then_some(index)
     }
 

@@ -79,14 +79,13 @@ pub enum Exemption {
     BusyDocument,
     /// api.md, "Retries": the retry may have reached no replica that had its first attempt.
     FirstAttemptUnreachable,
-    /// api.md, "Retries": the key had replaced too many later versions to remember the first attempt.
+    /// api.md, "Retries": the key had replaced too many later versions to remember the first attempt, and the retry was
+    /// not marked or was stored by a node that had missed that attempt.
     FirstAttemptForgotten,
     /// P4: a retry did not say that it was one.
     AttemptNotReplaced,
     /// P4: a lattice delete has a context from before a retirement of actors.
     DeleteBeforeCheckpoint,
-    /// P4: a write was sent twice, before the cluster was finalized for protocol 9.
-    RetryBeforeFinalization,
     /// P4: a lattice key forgot a first attempt, because its actor stored too many later writes.
     MarkEvicted,
     /// P4: a lattice key forgot an attempt that was collected or retired.
@@ -97,7 +96,7 @@ pub enum Exemption {
     CountRetryUnmarked,
     /// plugins.md, "Built-in plugins": a removal is refused, because its context cannot tell what it saw.
     RemovalUndecidable,
-    /// P4: a resolution was stored while the delete was on its way, without ancestors or before protocol 9.
+    /// P4: a resolution was stored while the delete was on its way, without ancestors.
     ResolutionRacedDelete,
     /// documents.md, "Resent edits": an edit was stored again, under another request id or without the mark of a retry.
     EditResent,

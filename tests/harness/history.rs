@@ -91,8 +91,8 @@ pub struct Op {
     pub seen: Seen,
     /// Whether the request is a write with a condition.
     pub is_conditional: bool,
-    /// Whether an attempt was sent before every node knew that the cluster is finalized for protocol 9.
-    pub is_before_finalization: bool,
+    /// A put's time to live.
+    pub ttl_ms: Option<u64>,
     /// The options of an operation.
     pub options: ApplyOptions,
     /// When the request was first sent.
@@ -121,7 +121,7 @@ impl Op {
             what,
             seen,
             is_conditional: false,
-            is_before_finalization: false,
+            ttl_ms: None,
             options: ApplyOptions::default(),
             begun_us,
             attempts,
@@ -227,6 +227,10 @@ pub struct Collected {
 /// The complete history of a run.
 #[derive(Debug, Default)]
 pub struct History {
+    /// The proposals of checked writes.
+    pub chains: crate::properties::c58_checked_writes::Chains,
+    /// The writes among `dots` whose versions have not been seen.
+    pub inferred: BTreeSet<Dot>,
     /// Keys of the run.
     pub keys: Vec<Key>,
     /// Requests.
@@ -238,8 +242,6 @@ pub struct History {
     passed_over: BTreeMap<Dot, Vec<Dot>>,
     /// The writes under each request mark.
     marked_dots: BTreeMap<RequestMark, Vec<Dot>>,
-    /// The retries that were stored with a context that covers their first attempt.
-    pub retries: BTreeSet<Dot>,
     /// For each conditional write, the writes that were no longer versions of its key once it was stored.
     pub dead_at: BTreeMap<Dot, Vec<Dot>>,
     /// For each write, the writes that had seen it.
@@ -270,6 +272,8 @@ pub struct History {
     named_dead: BTreeSet<Dot>,
     /// For each actor, its highest counter and the time it was reached, in ascending order.
     issued: BTreeMap<ActorId, Vec<(u64, u64)>>,
+    /// The ballots of the proposals of checked writes, as dots.
+    pub proposed: BTreeSet<Dot>,
     /// For each write that a disk refused, the last dot that its node had issued by then.
     pub refused_after: BTreeSet<Dot>,
     /// The contents of the states of built-in types.
@@ -359,6 +363,18 @@ impl History {
     /// Returns whether a disk with a copy of the key was lost after this write was stored.
     pub fn lost_copy_after(&self, key: KeyIndex, dot: Dot) -> bool {
         self.issued_us(dot).is_some_and(|at_us| self.losses.copies_lost_since(&self.keys[key], at_us) > 0)
+    }
+
+    /// Records a write that was replaced before any node stored it, unless it is known.
+    pub fn infer(&mut self, dot: Dot, op: OpIndex, stamp: Stamp) {
+        if self.dots.contains_key(&dot) {
+            return;
+        }
+        let value = if let What::Put(value, _) = &self.ops[op].what { Some(value.clone()) } else { None };
+        let (key, merged_from) = (self.ops[op].key, Vec::new());
+        let expires_at = self.ops[op].ttl_ms.map(|ttl_ms| Millis(stamp.millis).after(ttl_ms));
+        self.learn(dot, DotFact { key, op: Some(op), mark: None, value, expires_at, stamp, merged_from });
+        self.inferred.insert(dot);
     }
 
     /// Records a write that appears in a state for the first time.
@@ -488,13 +504,9 @@ impl History {
 
     /// Returns the retries that replace this write as one of their earlier attempts.
     pub fn retries_of(&self, dot: Dot) -> impl Iterator<Item = &Dot> {
-        let mark_of = |dot: &Dot| self.dots.get(dot).and_then(|fact| fact.mark);
-        self.attempts_of(dot).iter().filter(move |retry| match (mark_of(&dot), mark_of(retry)) {
-            (Some(earlier), Some(later)) if later.rank().is_some() => {
-                earlier.rank().is_some() && earlier.rank() < later.rank()
-            }
-            (earlier, later) => earlier != later && self.retries.contains(retry),
-        })
+        let rank_of = |dot: &Dot| self.dots.get(dot)?.mark?.rank();
+        let rank = rank_of(&dot);
+        self.attempts_of(dot).iter().filter(move |retry| rank.is_some() && rank < rank_of(retry))
     }
 
     /// Returns all stored attempts of this write's request.

@@ -49,11 +49,3 @@ fn dependencies_are_what_deny_toml_admits() {
     }
     assert!(refused.is_empty(), "{refused:#?}");
 }
-
-#[test]
-fn wasmtime_is_of_a_line_that_gets_patches_for_two_years() {
-    let wasmtime = packages().into_iter().find(|package| package["name"] == "wasmtime").unwrap();
-    let version = wasmtime["version"].as_str().unwrap();
-    let line: u32 = version.split('.').next().unwrap().parse().unwrap();
-    assert_eq!(line % 12, 0, "wasmtime {version}: see docs/internals/dependencies.md");
-}

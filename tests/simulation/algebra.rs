@@ -48,7 +48,16 @@ fn version(dot: Dot, stamp: Stamp, tombstone: bool) -> Version {
     let content = if tombstone { Content::Tombstone } else { Content::Value(value) };
     // Some versions expire, so that some replicas drop their bytes.
     let expires_at = (!tombstone && dot.counter.is_multiple_of(3)).then_some(Millis(dot.counter));
-    Version { content, stamp, content_type: None, request: None, receipt: None, expires_at, ancestry: None }
+    Version {
+        content,
+        stamp,
+        content_type: None,
+        request: None,
+        receipt: None,
+        expires_at,
+        created: Default::default(),
+        ancestry: None,
+    }
 }
 
 fn ids(value: &Bytes) -> BTreeSet<u8> {
@@ -179,7 +188,7 @@ fn same(left: &KeyState, right: &KeyState) -> bool {
     match (left, right) {
         (KeyState::Lattice(a), KeyState::Lattice(b)) => {
             let all = |f: &Fragments| union(f.iter().map(|fragment| fragment.value.clone()));
-            codec::digest(left) == codec::digest(right) && all(a) == all(b)
+            left.digest() == right.digest() && all(a) == all(b)
         }
         _ => left == right,
     }
@@ -221,7 +230,7 @@ fn laws(kind: Kind) {
                 record,
                 "the encoding is canonical"
             );
-            assert_eq!(codec::digest(&ab), codec::digest(&synced(b, a)), "equal causality, equal digest");
+            assert_eq!(ab.digest(), synced(b, a).digest(), "equal causality, equal digest");
         }
     }
 }

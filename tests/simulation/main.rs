@@ -7,6 +7,7 @@
 mod algebra;
 mod anti_entropy_cost;
 mod balance;
+mod clocks;
 mod datacenters;
 mod hosts;
 mod metadata_log_model;

@@ -12,7 +12,6 @@
 
 use bytes::Bytes;
 use merganser_core::base::id::{DiskId, Millis, NodeId};
-use merganser_core::base::mutant::Mutant;
 use merganser_core::base::ring::{RingNode, TokenFunction};
 use merganser_core::model::catalog::Catalog;
 use merganser_core::model::config::Member;
@@ -105,8 +104,17 @@ struct State {
 /// that vote chose it.
 type Delivery = (Id, Option<Id>, Option<Id>);
 
+/// A deliberate misuse of the rules, which the search must expose.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Bug {
+    /// A voter does not keep its promise.
+    PromiseForgotten,
+    /// A vote from a new disk counts as one from the listed disk.
+    NewDiskVotes,
+}
+
 struct Search {
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
     machines: Table<Machine>,
     /// Each proposer, with the metadata that it builds on.
     proposers: Table<(Proposer, Metadata)>,
@@ -129,12 +137,8 @@ impl Search {
                     at: Millis(number),
                     ..Decree::empty(metadata.head, node_id(number))
                 };
-                let proposer = Proposer::new(
-                    Ballot { number, boot_id: 0 },
-                    Arc::new(decree),
-                    Electorate::Majority,
-                    self.mutant,
-                );
+                let proposer =
+                    Proposer::new(Ballot { number, boot_id: 0 }, Arc::new(decree), Electorate::Majority);
                 Some(self.proposers.id((proposer, metadata.clone())))
             })
         })
@@ -151,8 +155,15 @@ impl Search {
                 return (self.machines.id(machine.synced()), Some(proposer_id), None);
             }
             let question = VoteRequest { decree: asked.decree.filter(|_| !asks_promise), ..asked };
-            let disk = machine.ledger.disk();
-            let vote = machine.ledger.answer(&question, self.mutant);
+            let disk = match (self.bug, metadata.layout.disks.get(&from)) {
+                (Some(Bug::NewDiskVotes), Some(listed)) => *listed,
+                _ => machine.ledger.disk(),
+            };
+            let vote = if self.bug == Some(Bug::PromiseForgotten) && question.decree.is_none() {
+                machine.ledger.clone().answer(&question)
+            } else {
+                machine.ledger.answer(&question)
+            };
             let machine = self.machines.id(machine.synced());
             match vote.map(|vote| proposer.add_vote(&metadata.layout, from, disk, vote)) {
                 Some(Progress::Chosen(decree)) => {
@@ -209,11 +220,11 @@ fn listed(nodes: usize) -> Layout {
 }
 
 /// Returns all reachable states. Fails with the index of a version that gets a second value.
-fn search(mutant: Option<Mutant>) -> Result<HashSet<State>, usize> {
+fn search(bug: Option<Bug>) -> Result<HashSet<State>, usize> {
     let first = Metadata::first(listed(NODES), Catalog::default());
     let (deliveries, crashed, bidders) = Default::default();
     let mut search = Search {
-        mutant,
+        bug,
         machines: Table::new(),
         proposers: Table::new(),
         metadata: Table::new(),
@@ -259,9 +270,9 @@ fn exhaustive_no_version_gets_two_values_and_each_proposer_can_win() {
 }
 
 #[test]
-fn each_mutant_gives_a_version_two_values() {
-    for mutant in [Mutant::PromiseNotSynced, Mutant::NewDiskVotes, Mutant::TieBreakByClock] {
-        assert!(search(Some(mutant)).is_err(), "{mutant:?}");
+fn each_bug_gives_a_version_two_values() {
+    for bug in [Bug::PromiseForgotten, Bug::NewDiskVotes] {
+        assert!(search(Some(bug)).is_err(), "{bug:?}");
     }
 }
 
@@ -269,24 +280,20 @@ fn each_mutant_gives_a_version_two_values() {
 /// the two remaining voters.
 #[test]
 fn a_lost_disk_chooses_nothing_however_often_it_comes_back() {
-    for (mutant, chosen) in [(None, 0), (Some(Mutant::LostNodeVotes), 2)] {
-        let mut layout = listed(3);
-        layout.lose(node_id(0), DiskId(node_id(0).0));
-        let metadata = Metadata::first(layout, Catalog::default());
-        let chooses = |number: &u64| {
-            let decree = Decree { at: Millis(*number), ..Decree::empty(metadata.head, node_id(*number)) };
-            let ballot = Ballot { number: *number, boot_id: 0 };
-            let mut proposer = Proposer::new(ballot, Arc::new(decree), Electorate::Majority, mutant);
-            let mut voters =
-                [0, *number].map(node_id).map(|node| (node, Ledger::new(metadata.clone(), DiskId(node.0))));
-            [0, 1, 0, 1].into_iter().any(|voter| {
-                let (node, ledger) = &mut voters[voter];
-                let vote = ledger
-                    .answer(proposer.request(), mutant)
-                    .expect("the request builds on the voter's metadata");
-                matches!(proposer.add_vote(&metadata.layout, *node, ledger.disk(), vote), Progress::Chosen(_))
-            })
-        };
-        assert_eq!([1, 2].into_iter().filter(chooses).count(), chosen, "{mutant:?}");
-    }
+    let mut layout = listed(3);
+    layout.lose(node_id(0), DiskId(node_id(0).0));
+    let metadata = Metadata::first(layout, Catalog::default());
+    let chooses = |number: &u64| {
+        let decree = Decree { at: Millis(*number), ..Decree::empty(metadata.head, node_id(*number)) };
+        let ballot = Ballot { number: *number, boot_id: 0 };
+        let mut proposer = Proposer::new(ballot, Arc::new(decree), Electorate::Majority);
+        let mut voters =
+            [0, *number].map(node_id).map(|node| (node, Ledger::new(metadata.clone(), DiskId(node.0))));
+        [0, 1, 0, 1].into_iter().any(|voter| {
+            let (node, ledger) = &mut voters[voter];
+            let vote = ledger.answer(proposer.request()).expect("the request builds on the voter's metadata");
+            matches!(proposer.add_vote(&metadata.layout, *node, ledger.disk(), vote), Progress::Chosen(_))
+        })
+    };
+    assert_eq!([1, 2].into_iter().filter(chooses).count(), 0);
 }

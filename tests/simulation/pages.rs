@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The letter of each numbered series, and its highest number.
-const SERIES: [(char, u32); 4] = [('P', 9), ('R', 25), ('L', 10), ('C', 14)];
+const SERIES: [(char, u32); 4] = [('P', 9), ('R', 26), ('L', 10), ('C', 14)];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

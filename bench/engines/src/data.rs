@@ -3,7 +3,7 @@
 use anyhow::Result;
 use bytes::Bytes;
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{RngExt, Rng, SeedableRng};
 
 use crate::engine::Engine;
 

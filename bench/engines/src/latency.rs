@@ -32,7 +32,7 @@ impl CommitSink for Completions {
 
 pub fn run(data_bytes: u64) -> Result<()> {
     let (dir, (sender, completions)) = (tempfile::tempdir()?, mpsc::channel());
-    let options = Options { value_files: true, ..Options::default() };
+    let options = Options::default();
     let (db, _) =
         Db::open(Arc::new(OsFs), dir.path(), options, Arc::new(NewestWins), Arc::new(Completions(sender)))?;
     let mut data = Data::incompressible(data_bytes / VALUE_BYTES, VALUE_BYTES);

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, future::ready, stream};
 use hdrhistogram::Histogram;
 use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request};
-use rand::{Rng, RngCore, rngs::SmallRng};
+use rand::{Rng, RngExt, rngs::SmallRng};
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,

@@ -62,7 +62,7 @@ impl Running {
         let topology = client.topology();
         let addresses: Vec<&str> = topology.members().map(|member| &*member.address).collect();
         // Seed from the OS: a request id from an earlier run would count as a retry and write nothing.
-        let mut random = SmallRng::from_os_rng();
+        let mut random = rand::make_rng::<SmallRng>();
         let Point { value_bytes, records, policy, .. } = self.point;
         let node_of = |key: &[u8]| first_primary(&topology, &addresses, policy, key);
         let records = Rc::new(Records::new(policy, value_bytes, records, &mut random, node_of)?);

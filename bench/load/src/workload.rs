@@ -5,7 +5,7 @@
 use crate::point::{Keys, Mix, Policy};
 use anyhow::Result;
 use bytes::Bytes;
-use rand::{Rng, RngCore, rngs::SmallRng};
+use rand::{Rng, RngExt, rngs::SmallRng};
 use std::cell::{Cell, RefCell};
 
 /// Size of the pool of random bytes that values are sliced from, so that requests neither generate nor copy

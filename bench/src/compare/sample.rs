@@ -12,7 +12,7 @@ use merganser_load::{
     point::{Keys, Mix, size_text},
     workload::Sampler,
 };
-use rand::{RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, SeedableRng, rngs::SmallRng};
 use std::{
     cell::{Cell, RefCell},
     fmt,
@@ -279,7 +279,7 @@ fn document(length: usize, seed: u64) -> Vec<u8> {
     for byte in &mut text {
         *byte = b'a' + *byte % 26;
     }
-    for (number, field) in text.chunks_exact_mut(FIELD_BYTES).enumerate() {
+    for (number, field) in text.as_chunks_mut::<FIELD_BYTES>().0.iter_mut().enumerate() {
         let digit = |unit: usize| b'0' + (number / unit % 10) as u8;
         field[..8].copy_from_slice(&[b',', b'"', digit(100), digit(10), digit(1), b'"', b':', b'"']);
         field[FIELD_BYTES - 1] = b'"';

@@ -19,8 +19,7 @@ use tokio::time::{sleep, timeout};
 
 pub(super) const HEADER: &str = "| Case | Row | Value, B | Links, B | Of that, background | Of that, WAN | Logs, B \
     | Watch, B | Server µs |\n|---|---|--:|--:|--:|--:|--:|--:|--:|";
-/// The map of release 0.1.3, which that release accepts too.
-const MAP: &[u8] = include_bytes!("../../../plugins/artifacts/0.1.3/lww-map.wasm");
+const MAP: &[u8] = include_bytes!("../../../plugins/artifacts/lww-map.wasm");
 /// An empty custom section, which gives the module a hash that is not built in.
 const CUSTOM_SECTION: &[u8] = b"\x00\x06\x05bench";
 /// More edits would multiply the size of this value.

@@ -10,12 +10,9 @@ use crate::failure::{Exit, Failure};
 use crate::output::{Output, size};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use merganser_backup::{CreateOptions, Created, Error, Job, Outcome, Progress};
+use merganser_backup::{Cluster as _, CreateOptions, Created, Error, Job, Manifest, Outcome, Progress};
 use merganser_client::proto::RecordBackupRequest;
 use serde_json::{Value, json};
-
-/// Every release that speaks this protocol reads backups of format 2.
-const FORMAT_2_PROTOCOL: u32 = 9;
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
@@ -83,7 +80,11 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
     args.at.create()?;
     let repository = open(&args.at).await?;
     let restoring = client.admin().restoring_keyspaces().await?.into_iter().map(|it| it.name).collect();
-    let is_finalized = client.admin().status().await.is_ok_and(|status| status.protocol >= FORMAT_2_PROTOCOL);
+    let disks = nodes.backups.disks().await?;
+    if disks.is_empty() {
+        // A node that does not name its cluster has no default conflict logs either.
+        nodes.settings_version = 0;
+    }
     let options = CreateOptions {
         keyspaces: args.keyspace,
         is_full: args.full,
@@ -91,11 +92,10 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         rereads_none: args.no_verify,
         restoring,
         elsewhere,
-        disks: nodes.backups.disks().await?,
+        disks,
         takes_over: args.take_over,
         users: users::read(&client.admin(), output).await.context("failed to list the users")?,
         is_single_writer: args.single_writer,
-        prefers_format_1: !is_finalized,
         pending_hints: nodes.pending_hints().await,
         datacenter: args.local.then(|| topology.datacenter().into()),
     };
@@ -128,6 +128,9 @@ pub(super) async fn run(args: CreateArgs, global: &Global, output: Output) -> Re
         }
     };
     warn_of_gaps(&created, &options, output);
+    if options.keyspaces.is_empty() {
+        warn_of_new_keyspaces(&nodes, &created.manifest, output).await;
+    }
     let Created { manifest, failures, earlier_damage, .. } = created;
 
     let read = manifest.keyspaces.iter().filter(|saved| saved.kept_from.is_none());
@@ -194,6 +197,23 @@ fn add_listings(progress: &Progress, json: &mut Value, output: Output) {
 
 fn warn_of_damage(damage: &Error, output: Output) {
     output.warn(format_args!("warning: in the previous backup, {damage}; this backup does not use it"));
+}
+
+/// Names the keyspaces that a backup of all keyspaces lacks because they are younger than its plan.
+async fn warn_of_new_keyspaces(nodes: &Nodes, manifest: &Manifest, output: Output) {
+    match nodes.describe(None).await {
+        Ok(keyspaces) => {
+            for name in keyspaces.iter().map(|keyspace| &keyspace.name) {
+                if manifest.keyspace(name).is_none() && !manifest.failed.contains(name) {
+                    output.warn(format_args!(
+                        "warning: keyspace {name} was created after the backup began, and is not saved"
+                    ));
+                }
+            }
+        }
+        Err(error) => output
+            .warn(format_args!("warning: failed to look for keyspaces that were created meanwhile: {error}")),
+    }
 }
 
 /// Says what a backup lacks although reading it did not fail, and what damage it found.

@@ -87,7 +87,8 @@ struct PruneArgs {
     /// Keep all backups that are younger than this, such as 30d.
     #[arg(long, value_name = "TIME", group = "retention", value_parser = args::duration)]
     keep_within: Option<Duration>,
-    /// Do not keep a backup for being the last one that has these keyspaces, separated by commas.
+    /// Do not keep a backup for being the last one that has these keyspaces, separated by commas. @users
+    /// stands for the users, and @N for all that backup N has.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = args::list_item)]
     forget: Vec<String>,
     /// Do nothing unless the newest backup is that of this job, so that each part can be followed by a prune.
@@ -220,7 +221,7 @@ async fn prune(args: PruneArgs, output: Output) -> Result<Exit> {
     for (id, names) in &plan.last_copies {
         let names = names.join(",");
         output.warn(format_args!(
-            "note: backup {id} stays, because it is its cluster's last one of {names}; --forget {names} gives that up"
+            "note: backup {id} stays, because it may be its cluster's last one of {names}; --forget @{id} gives that up"
         ));
     }
     let verb = if args.dry_run { "would remove" } else { "removed" };

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use bytes::Bytes;
 use merganser_backup::{Cause, ChangedPage, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
 use merganser_client::proto::{self, quorum};
-use merganser_client::{Admin, Backups, Client, Topology};
+use merganser_client::{Admin, Backups, Client, Error, Topology};
 use prost::Message as _;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -12,11 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// In version 0 of the saved settings, a keyspace that merges at read has `conflict_log_ms` 0 also if nobody chose that.
+const SETTINGS_VERSION: u32 = 1;
+
 /// A cluster, reached through its gRPC API.
 pub(super) struct Nodes {
     admin: Admin,
     pub(super) backups: Backups,
     pub(super) allows_unlawful_plugin: bool,
+    /// The version of the settings that the nodes describe.
+    pub(super) settings_version: u32,
     /// The copies that each restored keyspace gets, by its new name.
     pub(super) copies: BTreeMap<String, Vec<proto::Copies>>,
     /// The one datacenter to use, if any. Keyspaces without copies there are left out.
@@ -33,6 +38,7 @@ impl Nodes {
             backups: admin.backups(),
             admin,
             allows_unlawful_plugin: false,
+            settings_version: SETTINGS_VERSION,
             copies: BTreeMap::new(),
             local: None,
             mb_per_s,
@@ -83,10 +89,14 @@ impl Nodes {
         tokio::time::sleep_until(self.due.get()).await;
     }
 
-    /// Uploads a module unless the cluster has it. A name that is in use keeps pointing to its present module.
+    /// Uploads a module unless the cluster has it, or a built-in one that has replaced it. A name that is in use keeps
+    /// pointing to its present module.
     async fn provide_plugin(&self, name: &str, hash: &str, module: Bytes) -> Result<(), Cause> {
-        let plugins = self.admin.plugins().await?;
-        if plugins.iter().all(|plugin| hex::encode(&plugin.hash) != hash) {
+        if let Err(error) = self.admin.plugin(hash).await {
+            if !matches!(error, Error::NotFound { .. }) {
+                return Err(error.into());
+            }
+            let plugins = self.admin.plugins().await?;
             let is_taken = plugins.iter().any(|plugin| plugin.name == name);
             let name = if is_taken { format!("{name:.55}-{hash:.8}") } else { name.into() };
             self.admin.upload_plugin(&name, module, |_| {}).await?;
@@ -121,13 +131,17 @@ pub(super) fn settings(keyspace: &Keyspace) -> Result<proto::KeyspaceSettings, F
     let decode = |bytes: Vec<u8>| {
         proto::KeyspaceSettings::decode(&bytes[..]).ok().filter(|it| it.encoded_len() == bytes.len())
     };
-    hex::decode(&keyspace.settings).ok().and_then(decode).ok_or_else(|| {
+    let mut settings = hex::decode(&keyspace.settings).ok().and_then(decode).ok_or_else(|| {
         Failure::new(
             "backup_format",
             "it has settings that this release does not know",
             "use a later release",
         )
-    })
+    })?;
+    if keyspace.settings_version == 0 && settings.merge() != proto::Merge::Write {
+        settings.conflict_log_ms.take_if(|ms| *ms == 0);
+    }
+    Ok(settings)
 }
 
 impl Cluster for Nodes {
@@ -146,6 +160,7 @@ impl Cluster for Nodes {
                 n: settings.n,
                 w: settings.w,
                 settings: hex::encode(settings.encode_to_vec()),
+                settings_version: self.settings_version,
                 plugin: unless_empty(keyspace.plugin_hash).map(hex::encode),
             })
         };

@@ -45,21 +45,30 @@ pub(super) async fn read(admin: &Admin, output: Output) -> Result<Users, Error> 
     Ok(Users::Saved(admin.principals().await?.into_iter().map(convert).collect()))
 }
 
-fn has_users(manifest: &Manifest) -> bool {
-    matches!(&manifest.users, Users::Saved(users) if !users.is_empty())
-}
-
-/// Says how to get the users from the newest backup that has some. Backups that cannot be read are passed over.
-async fn advise_other_backup(repository: &Repository<Objects>) -> Option<String> {
-    for id in repository.ids().await.ok()?.into_iter().rev() {
-        if let Some(manifest) = repository.manifest(id).await.ok().filter(has_users) {
+/// If a backup from `first_id` on is of a cluster with users, says how to get them. Backups that cannot be decoded
+/// are passed over.
+async fn advise_on_users(repository: &Repository<Objects>, first_id: u64) -> Result<Option<String>> {
+    let mut advice = None;
+    for id in repository.ids().await?.into_iter().rev().take_while(|id| *id >= first_id) {
+        let manifest = match repository.manifest(id).await {
+            Err(error @ merganser_backup::Error::Failed(..)) => return Err(error.into()),
+            Err(_) => continue,
+            Ok(manifest) => manifest,
+        };
+        if manifest.has_users() {
             let began = time(manifest.began_ms);
-            return Some(format!(
+            return Ok(Some(format!(
                 "backup {id} ({began}) has users, and `merganser backup restore-users LOCATION --id {id}` adds them"
-            ));
+            )));
+        }
+        if manifest.users == Users::Hidden {
+            advice = Some(
+                "no backup had the right operator to save the users, so add them with `merganser user add`"
+                    .into(),
+            );
         }
     }
-    None
+    Ok(advice)
 }
 
 #[derive(Debug, Args)]
@@ -82,18 +91,14 @@ impl ProtectionArgs {
             return Ok(());
         }
         let advice = match &manifest.users {
-            Users::Saved(users) if users.is_empty() => return Ok(()),
+            // Users that were added later protect the same keys.
+            Users::Saved(users) if users.is_empty() => advise_on_users(repository, manifest.id + 1).await?,
             Users::Saved(_) => {
-                format!("`merganser backup restore-users LOCATION --id {}` adds them", manifest.id)
+                Some(format!("`merganser backup restore-users LOCATION --id {}` adds them", manifest.id))
             }
-            lacking => match advise_other_backup(repository).await {
-                Some(advice) => advice,
-                None if *lacking == Users::Hidden => {
-                    "no backup has them, so add them with `merganser user add`".into()
-                }
-                None => return Ok(()),
-            },
+            Users::Hidden | Users::Unknown => advise_on_users(repository, 1).await?,
         };
+        let Some(advice) = advice else { return Ok(()) };
         let what = "the saved cluster had users, but this one has none, so every client could read and change the \
             restored keys; nothing was changed";
         let hint = format!("{advice}; or pass --unprotected");
@@ -107,7 +112,7 @@ pub(super) async fn restore(args: RestoreUsersArgs, global: &Global, output: Out
     let users = match repository.manifest(id).await?.users {
         Users::Saved(users) if !users.is_empty() => users,
         _ => {
-            let hint = advise_other_backup(&repository).await.unwrap_or_else(|| {
+            let hint = advise_on_users(&repository, 1).await?.unwrap_or_else(|| {
                 "a backup holds users only if it was created with the right operator".to_owned()
             });
             let failure = Failure::new("not_found", format!("backup {id} has no users"), hint);
@@ -134,7 +139,9 @@ pub(super) async fn restore(args: RestoreUsersArgs, global: &Global, output: Out
     }
 
     let (mut rows, mut listed, mut added) = (Vec::new(), Vec::new(), 0);
-    for User { name, rights, had_token } in users {
+    for User { name, mut rights, had_token } in users {
+        // A manifest may list these rights, which allow nothing and cannot be granted.
+        rights.retain(|right| right != "approve" && !right.starts_with("feed:"));
         let status = match existing.iter().find(|user| user.name == name) {
             Some(user) if user.rights == rights => "exists",
             Some(_) => "exists with other rights, which stay",

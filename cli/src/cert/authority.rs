@@ -47,16 +47,17 @@ impl Certificates {
 
     pub(crate) fn write(&self, dir: &Path) -> Result<()> {
         fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-        whole_file::replace(&dir.join("ca.crt"), self.0.authority.as_bytes(), ReadableBy::All)?;
         whole_file::replace(&dir.join("tls.key"), self.0.key.as_bytes(), ReadableBy::Owner)?;
-        whole_file::replace(&dir.join("tls.crt"), self.0.certificate.as_bytes(), ReadableBy::All)
+        whole_file::replace(&dir.join("tls.crt"), self.0.certificate.as_bytes(), ReadableBy::All)?;
+        // This comes last, because a client that found it alone would connect without a certificate.
+        whole_file::replace(&dir.join("ca.crt"), self.0.authority.as_bytes(), ReadableBy::All)
     }
 }
 
 fn read(dir: &Path, name: &str) -> Result<String> {
     let path = dir.join(name);
-    let pem =
-        merganser_text::read_pem(&path).with_context(|| format!("failed to read {}", path.display()))?;
+    let pem = merganser_server::text::read_pem(&path)
+        .with_context(|| format!("failed to read {}", path.display()))?;
     Ok(String::from_utf8(pem)?)
 }
 

@@ -21,7 +21,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use merganser_core::model::catalog::FIRST_OPERATOR;
 use merganser_server::Holder;
-use rand::RngCore as _;
+use rand::Rng as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 

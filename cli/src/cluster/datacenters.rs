@@ -9,7 +9,7 @@ use merganser_core::base::ring::Datacenter;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Returns a node's datacenter, which earlier releases do not report.
+/// Returns a node's datacenter. An empty name means the default one.
 pub(crate) fn of(node: &NodeStatus) -> &str {
     const DEFAULT: &Datacenter = &Datacenter::DEFAULT;
     if node.datacenter.is_empty() { DEFAULT.as_str() } else { &node.datacenter }

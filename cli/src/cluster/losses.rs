@@ -64,13 +64,6 @@ pub(super) fn preview_lines(reply: &PreviewReply) -> Vec<String> {
             ));
         }
     }
-    if reply.risks.is_empty() && reply.lost_share > 0.0 {
-        // Nodes of earlier releases do not name the keyspaces.
-        let share = percent(reply.lost_share);
-        lines.push(format!(
-            "DATA LOSS: for {share} of the keys of some keyspace, every replica is on a lost disk"
-        ));
-    }
     if effect.is_some() && reply.lost_share > 0.0 {
         lines.push(
             "keys that the running change has already copied to other members, or not yet removed from them, \

@@ -57,7 +57,7 @@ pub(super) async fn recover(args: &RecoverArgs, global: &Global, output: Output)
 }
 
 pub(super) async fn outcome(change: &str, global: &Global, output: Output) -> Result<Exit> {
-    let holds = global.admin().await?.change_holds(change).await?;
+    let holds = global.admin().await?.change_applied(change).await?;
     let text = if holds {
         "The change was made."
     } else {

@@ -300,7 +300,7 @@ pub(super) async fn commit(args: &CommitArgs, global: &Global, output: Output) -
 }
 
 pub(super) async fn control_change(steer: Steer, admin: &Admin, output: Output) -> Result<Exit> {
-    print_members(&admin.steer(steer).await?, output)
+    print_members(&admin.control_rebalance(steer).await?, output)
 }
 
 fn print_members(members: &Members, output: Output) -> Result<Exit> {

@@ -19,10 +19,7 @@ fn describe(metrics: &[Metric], down: &[&str]) -> Option<String> {
     if value("rebuilding")? == 0 {
         return None;
     }
-    let (Some(copied), Some(serving)) = (value("rebuild_copied_percent"), value("rebuild_serving_percent"))
-    else {
-        return Some("runs a release that reports no progress".to_owned());
-    };
+    let (copied, serving) = (value("rebuild_copied_percent")?, value("rebuild_serving_percent")?);
     let mut text = format!("has copied {copied} % of its ranges and serves {serving} %");
     if let Some(left_ms) = value("rebuild_left_ms").filter(|ms| *ms > 0) {
         text += &format!("; about {} left", age(left_ms));
@@ -58,7 +55,6 @@ mod tests {
     #[test]
     fn shows_progress_and_time_left() {
         assert_eq!(of(&[0.0; 4]), None);
-        assert_eq!(of(&[1.0]).unwrap(), "runs a release that reports no progress");
         assert_eq!(
             of(&[1.0, 64.0, 16.0, 180_000.0]).unwrap(),
             "has copied 64 % of its ranges and serves 16 %; about 3 min left"

@@ -7,6 +7,7 @@
 use crate::{args::Global, failure::Exit, output::Output};
 use anyhow::Result;
 use merganser_client::proto::StatusReply;
+use merganser_core::model::catalog::Protocol;
 use serde_json::json;
 
 pub(super) async fn finalize(global: &Global, output: Output) -> Result<Exit> {
@@ -58,10 +59,15 @@ fn note_waiting_nodes(waiting: &[String], output: Output) {
 pub(super) fn protocol_line<'a>(nodes: impl Iterator<Item = &'a StatusReply> + Clone) -> Option<String> {
     let finalized = nodes.clone().map(|node| node.protocol).max()?;
     let newest = nodes.clone().map(|node| node.protocol_newest).max()?;
+    let is_too_old = nodes.clone().any(|node| (1..Protocol::OLDEST.0).contains(&node.protocol));
     let older = nodes.filter(|node| node.protocol_newest < newest);
     let older: Vec<&str> = older.map(|node| node.node.as_str()).collect();
     match older.is_empty() {
         _ if finalized == 0 || newest <= finalized => None,
+        false if is_too_old => Some(format!(
+            "\n{} cannot be upgraded one at a time; stop all nodes, and start them with the new release",
+            older.join(", ")
+        )),
         true => Some(format!(
             "\nprotocol {finalized}, and all nodes support {newest}: run `merganser cluster \
              finalize` once you no longer need to roll back"
@@ -78,17 +84,19 @@ mod tests {
     fn status_says_where_an_upgrade_stands() {
         let node = |name: &str, protocol_newest| StatusReply {
             node: name.into(),
-            protocol: 3,
+            protocol: 10,
             protocol_newest,
             ..StatusReply::default()
         };
         let line = |nodes: &[StatusReply]| protocol_line(nodes.iter());
-        assert_eq!(line(&[node("a", 3), node("b", 3)]), None);
-        assert_eq!(line(&[node("a", 3), node("b", 4)]).unwrap(), "\nprotocol 3; to be upgraded: a");
-        assert!(line(&[node("a", 4), node("b", 4)]).unwrap().contains("`merganser cluster finalize`"));
+        assert_eq!(line(&[node("a", 10), node("b", 10)]), None);
+        assert_eq!(line(&[node("a", 10), node("b", 11)]).unwrap(), "\nprotocol 10; to be upgraded: a");
+        let unfinalized = StatusReply { protocol: 8, ..node("a", 10) };
+        assert!(line(&[unfinalized, node("b", 11)]).unwrap().contains("stop all nodes"));
+        assert!(line(&[node("a", 11), node("b", 11)]).unwrap().contains("`merganser cluster finalize`"));
         assert_eq!(line(&[]), None);
         assert_eq!(
-            line(&[StatusReply { protocol: 0, ..node("a", 4) }]),
+            line(&[StatusReply { protocol: 0, ..node("a", 11) }]),
             None,
             "a new cluster has nothing to upgrade"
         );

@@ -178,7 +178,7 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
 /// Returns each node's progress in collection, with the reasons why it is behind.
 async fn query_collection(admin: &Admin) -> Result<Answers<(CollectionReply, Vec<Finding>)>> {
     let answers = query_all(admin, async |address| {
-        let reply = admin.collection_of(&address).await?;
+        let reply = admin.gc_status_of(&address).await?;
         // The status only adds the reasons, so the answer is useful without it.
         Ok::<_, Error>((reply, admin.status_of(&address).await.ok()))
     })

@@ -65,15 +65,15 @@ impl Directory {
         let path = path.canonicalize().with_context(|| format!("failed to open {}", path.display()))?;
         let lock = lock(&path)?;
         let file = path.join("dev.toml");
-        let found = match merganser_text::read(&file, merganser_text::SMALL_FILE_BYTES_MAX) {
-            Ok(text) => Some(Plan::parse(&text).map_err(|error| {
-                let what = format!("{} is damaged: {error}", file.display());
-                Failure::new(
-                    "dev_directory",
-                    what,
-                    "fix the file, or choose another --dir; the data is untouched",
-                )
-            })?),
+        let damaged = |why: String| {
+            let hint = "fix the file, or choose another --dir; the data is untouched";
+            Failure::new("dev_directory", format!("{} is damaged: {why}", file.display()), hint)
+        };
+        let found = match merganser_server::text::read(&file, merganser_server::text::SMALL_FILE_BYTES_MAX) {
+            Ok(text) => Some(Plan::parse(&text).map_err(|error| damaged(error.to_string()))?),
+            Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+                return Err(damaged(error.to_string()).into());
+            }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             Err(error) => return Err(error).with_context(|| format!("failed to read {}", file.display())),
         };
@@ -281,7 +281,8 @@ impl Directory {
             node: NodePart { name: &node.name, zone: CLUSTER, weight: 1.0, invited_at: node.invited_at },
             listen: ListenPart { client: node.client(), peer: node.peer(), admin: node.admin() },
             tls: self.has_tls.then(|| TlsPart { dir: self.certificates_of(&node.name) }),
-            storage: StoragePart { dir: self.data_dir(&node.name) },
+            // The nodes share one machine, so none may size itself by it.
+            storage: StoragePart { dir: self.data_dir(&node.name), cache_mb: 128, read_threads: 2 },
             cluster: ClusterPart {
                 name: CLUSTER,
                 secret: &self.plan.secret,
@@ -369,6 +370,8 @@ struct TlsPart {
 #[derive(Serialize)]
 struct StoragePart {
     dir: PathBuf,
+    cache_mb: u64,
+    read_threads: u32,
 }
 
 #[derive(Serialize)]

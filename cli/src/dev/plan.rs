@@ -35,7 +35,7 @@ pub(super) struct NodeSpec {
     pub(super) datacenter: String,
     pub(super) client_port: u16,
     pub(super) peer_port: u16,
-    /// 0 if the file was written by an older release.
+    /// 0 if the file names none.
     #[serde(default)]
     pub(super) admin_port: u16,
     /// The metadata version at which the node was invited; `None` for a founder.

@@ -70,7 +70,7 @@ impl<const N: usize> KeyTable<N> {
     fn find(&mut self, hash: &Hash) -> io::Result<Option<(u64, Option<[u8; N]>)>> {
         let start = bucket_of(hash, self.bits) * Self::BUCKET_BYTES as u64;
         self.read(start)?;
-        for (index, slot) in self.bucket.chunks_exact(Self::SLOT_BYTES).enumerate() {
+        for (index, slot) in self.bucket.chunks(Self::SLOT_BYTES).enumerate() {
             let is_used = slot[HASH_BYTES] == USED;
             if !is_used || (slot[HASH_BYTES - 1] == hash[HASH_BYTES - 1] && slot.starts_with(hash)) {
                 let value = slot.last_chunk().copied().filter(|_| is_used);
@@ -90,7 +90,7 @@ impl<const N: usize> KeyTable<N> {
         for index in 0..1 << self.bits {
             self.read(index * Self::BUCKET_BYTES as u64)?;
             let mut halves = [Vec::new(), Vec::new()];
-            for slot in self.bucket.chunks_exact(Self::SLOT_BYTES).filter(|slot| slot[HASH_BYTES] == USED) {
+            for slot in self.bucket.chunks(Self::SLOT_BYTES).filter(|slot| slot[HASH_BYTES] == USED) {
                 halves[(bucket_of(slot, self.bits + 1) % 2) as usize].extend_from_slice(slot);
             }
             for mut half in halves {

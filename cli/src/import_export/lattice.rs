@@ -7,9 +7,9 @@ use super::confirmed;
 use crate::failure::Failure;
 use anyhow::Result;
 use bytes::Bytes;
-use merganser_client::{Entry, Expiry, Keyspace, State};
+use merganser_client::{Entry, Error, Expiry, Keyspace, State};
 
-/// How often a key is deleted before a replacement gives up. A concurrent write makes the whole value survive.
+/// How often a key is deleted before a replacement gives up. A concurrent write makes a delete fail.
 const DELETES_MAX: usize = 3;
 
 /// A saved state. With [`Expiry::Unknown`], it gets the keyspace's time to live.
@@ -78,13 +78,15 @@ impl LatticeKey {
             return Err(Failure::new("unresolved", what, hint).into());
         }
         for _ in 0..DELETES_MAX {
-            let deleted = confirmed(self.keys.delete(self.entry.key(), self.entry.context()).await).await?;
-            if deleted.siblings == 0 {
-                // Whatever arrives from now on is merged with the saved states, as a later write should be.
-                self.merge(states).await?;
-                return Ok(self.states() != before);
+            match confirmed(self.keys.delete(self.entry.key(), self.entry.context()).await).await {
+                Ok(deleted) if deleted.siblings == 0 => {
+                    // Whatever arrives from now on is merged with the saved states, as a later write should be.
+                    self.merge(states).await?;
+                    return Ok(self.states() != before);
+                }
+                Ok(_) | Err(Error::Changed { .. }) => self.reread().await?,
+                Err(error) => return Err(error.into()),
             }
-            self.reread().await?;
         }
         let hint = "stop the clients that write this key, and run the command again";
         Err(Failure::new("changed", "concurrent writes kept the key from being replaced", hint).into())

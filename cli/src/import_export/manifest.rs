@@ -9,7 +9,7 @@
 //! Each key has one self-contained line, so if the writer is killed, only the last line can be incomplete. A
 //! later line for a key replaces an earlier one.
 
-use merganser_text::Lines;
+use crate::lines::lines;
 use std::{collections::BTreeMap, io};
 
 pub(super) const HEADER: &str = "merganser-manifest 1\n";
@@ -42,7 +42,7 @@ pub(super) fn line(key: &str, stored: &Stored) -> String {
 
 /// Parses a manifest. An error names the line that is wrong.
 pub(super) fn read(source: impl io::Read) -> io::Result<Entries> {
-    let mut lines = Lines::new(source, LINE_BYTES_MAX);
+    let mut lines = lines(source, LINE_BYTES_MAX)?;
     let first = lines.next().transpose()?.and_then(|line| line.text.ok());
     if first.as_deref().map(str::trim) != Some(HEADER.trim()) {
         return Err(io::Error::other("the file does not begin with a manifest header of this version"));

@@ -156,12 +156,15 @@ pub(super) fn existing(path: &Path, value: &[u8]) -> io::Result<Existing> {
     }
 }
 
-/// Writes a file atomically. A symbolic link at the path is replaced, not followed.
+/// Writes a file atomically, with no more permissions than the one that it replaces. A symbolic link at the path is
+/// replaced, not followed.
 pub(super) fn write(path: &Path, value: &[u8]) -> io::Result<()> {
     let directory = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(directory)?;
     // Let the umask decide, as for any new file. A temporary file would be readable only by its owner.
-    let permissions = fs::Permissions::from_mode(0o666);
+    let replaced = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file);
+    let permissions =
+        fs::Permissions::from_mode(replaced.map_or(0o666, |it| it.permissions().mode() & 0o777));
     let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(directory)?;
     io::Write::write_all(&mut file, value)?;
     file.persist(path)?;

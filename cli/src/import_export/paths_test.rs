@@ -92,3 +92,13 @@ fn a_link_at_the_place_of_a_file_is_replaced_and_not_followed() {
     assert_eq!(existing(&root.path().join("b"), b"").unwrap(), Existing::Nothing);
     assert!(existing(root.path(), b"").is_err());
 }
+
+#[test]
+fn a_private_file_stays_private() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("a");
+    write(&path, b"old").unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
+    write(&path, b"new").unwrap();
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+}

@@ -193,8 +193,6 @@ fn version_json(dot: &str, version: &Version) -> Value {
         "bytes": version.content.size_bytes(),
         "stamp": { "millis": version.stamp.millis, "logical": version.stamp.logical },
         "request_mark": version.request.map(|request| hex::encode(request.0)),
-        // Deprecated: the earlier name of `request_mark`.
-        "request_id": version.request.map(|request| hex::encode(request.0)),
         "expires_at_ms": version.expires_at.map(|at| at.0),
         "receipt": version.receipt.as_ref().map(|receipt| json!({
             "merged_from": receipt.merged_from.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -248,6 +246,7 @@ mod tests {
                 request: None,
                 receipt: None,
                 expires_at: None,
+                created: Default::default(),
                 ancestry: None,
             };
             siblings.write(&DotSet::new(), dot, 0, version);

@@ -144,7 +144,6 @@ pub(super) fn duration(ms: u64) -> String {
 
 fn compaction_name(compaction: Compaction) -> &'static str {
     match compaction {
-        // Earlier releases have only this strategy.
         Compaction::Unspecified | Compaction::SizeTiered => "size-tiered",
         Compaction::Leveled => "leveled",
     }
@@ -152,7 +151,6 @@ fn compaction_name(compaction: Compaction) -> &'static str {
 
 fn merge_name(merge: Merge) -> &'static str {
     match merge {
-        // Earlier releases merge only at read.
         Merge::Unspecified | Merge::Read => "read",
         Merge::Write => "write",
     }

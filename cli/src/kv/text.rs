@@ -37,7 +37,8 @@ pub(crate) fn print_written(written: &Written, output: Output) -> Result<Exit> {
         ));
     }
     if written.missed_read_quorum() {
-        output.note("fewer than R primaries could be read, so a removal may have left earlier additions");
+        output
+            .note("fewer than R primaries could be read, so the operation may not have seen earlier writes");
     }
     if written.siblings > 1 {
         output.note(format!("{} concurrent versions now, this one included", written.siblings));

@@ -17,7 +17,7 @@ use serde_json::json;
 
 pub(crate) async fn put(args: PutArgs, global: &Global, output: Output) -> Result<Exit> {
     let value = read_bytes("value", &args.bytes)?;
-    let encoding = merganser_text::encoding_note(&value);
+    let encoding = crate::input::encoding_note(&value);
     let (name, key) = (&args.at.keyspace, args.at.key()?);
     let key = key.as_slice();
     let context = context_of(&args.based, name, key)?;
@@ -74,7 +74,7 @@ async fn put_unless_overlapping(
 
 pub(crate) async fn patch(args: PatchArgs, global: &Global, output: Output) -> Result<Exit> {
     let bytes = read_bytes("patch", &args.bytes)?;
-    let encoding = merganser_text::encoding_note(&bytes);
+    let encoding = crate::input::encoding_note(&bytes);
     let (name, key) = (&args.at.keyspace, args.at.key()?);
     let mut patch = match args.format {
         Some(PatchFormat::Json) => Patch::json(bytes),
@@ -164,7 +164,7 @@ pub(crate) async fn apply(args: ApplyArgs, global: &Global, output: Output) -> R
         (None, true) => Some(keys.get_siblings(&key).await?.context().clone()),
         (context, _) => context.filter(|context| !context.is_empty()),
     };
-    let encoding = merganser_text::encoding_note(&op);
+    let encoding = crate::input::encoding_note(&op);
     let written = match context {
         Some(context) => keys.apply_after(&key, op, &context).await,
         None => keys.apply(&key, op).await,
@@ -175,7 +175,7 @@ pub(crate) async fn apply(args: ApplyArgs, global: &Global, output: Output) -> R
     }
     save_context(&written, &based, name, &key)?;
     let Some(answer) = written.answer() else {
-        let what = "the operation was applied, but the node runs an earlier release that ignores --query";
+        let what = "the operation was applied, but the reply has no answer to --query";
         return Err(Failure::new("server", what, "use `merganser query`").into());
     };
     print_written(&written, output)?;

@@ -123,7 +123,7 @@ pub(crate) struct ApplyArgs {
     /// counter's new total.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "")]
     pub(super) query: Option<String>,
-    /// Fail unless R primaries can be read first, so that a removal misses no addition that they have.
+    /// Fail unless R primaries can be read first, as a removal without a context always does.
     #[arg(long, help_heading = "Consistency")]
     pub(super) require_read_quorum: bool,
     /// The dot of an earlier operation on this key. A removal takes what it added, even at a node that has yet to

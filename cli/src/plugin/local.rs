@@ -91,7 +91,7 @@ fn note_revision(loaded: &Loaded, output: Output) {
 /// unusual encoding.
 pub(crate) fn read_input(path: &Path, output: Output) -> Result<Vec<u8>> {
     let bytes = std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
-    if let Some(note) = merganser_text::encoding_note(&bytes) {
+    if let Some(note) = crate::input::encoding_note(&bytes) {
         output.note(format!(
             "warning: the plugin gets {} unchanged, and {note}; if the plugin expects text, save it \
              as UTF-8 without a byte order mark",

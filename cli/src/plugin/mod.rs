@@ -224,7 +224,7 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
 async fn list(global: &Global, output: Output) -> Result<Exit> {
     let plugins = global.admin().await?.plugins().await?;
     let text = || {
-        let rows = plugins.iter().filter(|plugin| !is_obsolete(plugin)).map(|plugin| {
+        let rows = plugins.iter().map(|plugin| {
             let from = if plugin.built_in { "built in" } else { "pushed" };
             vec![
                 plugin.name.clone(),
@@ -241,13 +241,6 @@ async fn list(global: &Global, output: Output) -> Result<Exit> {
     };
     output.result(text, || plugins.iter().map(plugin_json).collect())?;
     Ok(Exit::Ok)
-}
-
-/// Returns whether this is a replaced built-in module that no keyspace uses or has recently used.
-fn is_obsolete(plugin: &proto::Plugin) -> bool {
-    let modules = merganser_plugin_host::built_in();
-    let is_replaced = modules.iter().any(|it| it.name == plugin.name && it.name != it.plain_name());
-    plugin.built_in && is_replaced && used_by(plugin).is_empty()
 }
 
 async fn show(plugin: &str, global: &Global, output: Output) -> Result<Exit> {
@@ -372,20 +365,5 @@ fn world_name(world: proto::World) -> &'static str {
         proto::World::Lattice => "lattice",
         proto::World::ReplicatedType => "replicated-type",
         proto::World::ThreeWay => "three-way",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{is_obsolete, proto};
-
-    #[test]
-    fn only_unused_replaced_modules_are_obsolete() {
-        let old = proto::Plugin { name: "or-set-0.1.2".into(), built_in: true, ..Default::default() };
-        assert!(is_obsolete(&old));
-        assert!(!is_obsolete(&proto::Plugin { name: "or-set".into(), ..old.clone() }));
-        assert!(!is_obsolete(&proto::Plugin { keyspaces: vec!["k".into()], ..old.clone() }));
-        assert!(!is_obsolete(&proto::Plugin { former_keyspaces: vec!["k".into()], ..old.clone() }));
-        assert!(!is_obsolete(&proto::Plugin { built_in: false, ..old }));
     }
 }

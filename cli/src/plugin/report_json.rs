@@ -108,7 +108,7 @@ pub(super) fn of_example(example: &Counterexample) -> Value {
 
 /// Reads the counterexamples of a report, each with the law under which it was found.
 pub(super) fn counterexamples(file: &Path) -> Result<Vec<(Law, Case)>> {
-    let text = merganser_text::read(file, REPORT_BYTES_MAX)
+    let text = merganser_server::text::read(file, REPORT_BYTES_MAX)
         .with_context(|| format!("failed to read {}", file.display()))?;
     let invalid = |what: &str| {
         let hint = "pass the output of a `merganser plugin check --json` that found a counterexample";

@@ -12,7 +12,9 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
 use merganser_client::VALUE_BYTES_MAX;
-use merganser_plugin_host::{Answer, Base, Call, Host, KeyInfo, Loaded, Report, Sibling, World, laws};
+use merganser_plugin_host::{
+    Answer, Base, Call, Host, KeyInfo, Loaded, Report, Sibling, World, laws, validation,
+};
 use serde_json::{Value, json};
 use std::{
     cell::Cell,
@@ -102,8 +104,8 @@ impl Merger {
                 "pass a file that `merganser plugin input` printed",
             )
         };
-        let text =
-            merganser_text::read(file, CALL_FILE_BYTES_MAX).map_err(|error| unusable(error.to_string()))?;
+        let text = merganser_server::text::read(file, CALL_FILE_BYTES_MAX)
+            .map_err(|error| unusable(error.to_string()))?;
         let call =
             Call::from_file(&text).map_err(|error| unusable(format!("it is not a plugin call: {error}")))?;
         let (name, world) = (&self.loaded.description.name, self.loaded.world);
@@ -170,8 +172,9 @@ impl Merger {
             content_type: None,
         };
         let siblings = laws::canonical((1..).zip(contents).map(sibling).collect());
-        match &siblings[..] {
-            [only] => Ok((only.content.clone().map_or(Answer::Delete, Answer::Value), None)),
+        let resolve = Call::Resolve { key: key.clone(), siblings: siblings.clone() };
+        let (answer, report) = match &siblings[..] {
+            [only] => (only.content.clone().map_or(Answer::Delete, Answer::Value), None),
             [first, others @ ..] if self.loaded.world == World::ThreeWay => {
                 let mut total = Some(Report::default());
                 let answer = laws::fold(first, others, |left, right| {
@@ -183,10 +186,18 @@ impl Merger {
                     }
                     anyhow::Ok(answer)
                 })?;
-                Ok((answer, total))
+                (answer, total)
             }
-            _ => self.call(Call::Resolve { key, siblings }),
+            _ => self.call(resolve.clone())?,
+        };
+        let mut outcome = Ok(answer);
+        if let Some(call) = validation::of_result(&resolve, &outcome) {
+            // The fuel that is shown is that of the merge.
+            let fuel = self.fuel.get();
+            outcome = validation::judge(outcome, self.call(call).map(|(answer, _)| answer));
+            self.fuel.set(fuel);
         }
+        Ok((outcome?, report))
     }
 
     /// Returns how the result for a conflict's directory differs from the expected one (nothing if it passes),
@@ -242,7 +253,8 @@ fn report_json(report: Option<&Report>) -> Option<Value> {
 /// Compares a result with a file that a person wrote: JSON by its meaning, and other text apart from its
 /// encoding, its line endings and its last newline.
 fn is_equivalent(expected: &[u8], result: &[u8]) -> bool {
-    let (Ok(text), Ok(result_text)) = (merganser_text::decode(expected), std::str::from_utf8(result)) else {
+    let (Ok(text), Ok(result_text)) = (merganser_server::text::decode(expected), std::str::from_utf8(result))
+    else {
         return expected == result;
     };
     match (serde_json::from_str::<Value>(&text), serde_json::from_str::<Value>(result_text)) {

@@ -14,7 +14,7 @@ pub(super) fn read(project: &Path) -> Result<Option<Settings>> {
     if !file.exists() {
         return Ok(None);
     }
-    let text = merganser_text::read(&file, FILE_BYTES_MAX)
+    let text = merganser_server::text::read(&file, FILE_BYTES_MAX)
         .with_context(|| format!("failed to read {}", file.display()))?;
     let settings = toml::from_str(&text).map_err(|error| {
         let what = format!("{} is invalid: {}", file.display(), error.to_string().trim_end());

@@ -143,7 +143,7 @@ pub(super) fn create_cluster(
         weight: 1.0,
     }];
     let charter = Charter { cluster, name: name.into(), invited_at: None, secret, members, certificates };
-    write(charter, json!({ "dir": "data", "cache_mb": "auto", "read_threads": "auto" }), node_dir)
+    write(charter, node_dir)
 }
 
 /// Redeems an invitation token, and writes the files of its node. Returns false, and changes nothing, if
@@ -170,8 +170,7 @@ pub(super) fn join(token: &InviteToken, node_dir: &Path) -> Result<bool> {
     // Make sure that the directory is writable before the token is consumed.
     make_private_dir(node_dir).with_context(|| format!("failed to use {}", node_dir.display()))?;
     whole_file::replace(&noted, id.as_bytes(), ReadableBy::All)?;
-    // The cluster may still go back to a release that cannot read `auto`.
-    write(token.redeem().map_err(refusal)?, json!({ "dir": "data" }), node_dir).map(|()| true)
+    write(token.redeem().map_err(refusal)?, node_dir).map(|()| true)
 }
 
 pub(super) fn refusal(error: NotRedeemed) -> Failure {
@@ -195,7 +194,7 @@ pub(super) fn refusal(error: NotRedeemed) -> Failure {
 }
 
 /// Writes the node's files. The configuration comes last, so that a directory that has one is complete.
-fn write(join_bundle: Charter, storage: serde_json::Value, node_dir: &Path) -> Result<()> {
+fn write(join_bundle: Charter, node_dir: &Path) -> Result<()> {
     let Charter { cluster, name, invited_at, secret, members, certificates } = join_bundle;
     let member = |InvitedTo { name, client_address, peer_address, datacenter, zone, weight }| Member {
         name,
@@ -218,7 +217,7 @@ fn write(join_bundle: Charter, storage: serde_json::Value, node_dir: &Path) -> R
         "node": { "name": name },
         "cluster": { "name": cluster, "secret_file": "cluster.secret", "members": members },
         "listen": { "client": client, "peer": peer },
-        "storage": storage,
+        "storage": { "dir": "data" },
     });
     if let Some(version) = invited_at {
         config["node"]["invited_at"] = json!(version);
@@ -281,7 +280,7 @@ mod tests {
             let (cluster, name, secret) = (CLUSTER.into(), "b".into(), new_secret());
             let charter = Charter { cluster, name, secret, members: members.into(), ..Charter::default() };
             let dir = tempfile::tempdir().unwrap();
-            write(charter, json!({ "dir": "data" }), dir.path()).unwrap();
+            write(charter, dir.path()).unwrap();
             let loaded = merganser_server::Config::load(Some(&config_in(dir.path())), &[]);
             assert_eq!(loaded.is_ok(), is_valid, "{founder}");
         }

@@ -120,7 +120,8 @@ fn record_move(file: &Path, config: &Config, output: Output) -> Result<String> {
     let failed = || format!("failed to write the new address into {}", file.display());
     let own =
         config.cluster.members.iter().find(|member| member.name == config.node.name).with_context(failed)?;
-    let text = merganser_text::read(file, merganser_text::SMALL_FILE_BYTES_MAX).with_context(failed)?;
+    let text = merganser_server::text::read(file, merganser_server::text::SMALL_FILE_BYTES_MAX)
+        .with_context(failed)?;
     // The operator may have put the secret into the file.
     whole_file::replace(
         file,
@@ -207,7 +208,7 @@ fn config_file(args: &ServeArgs, datacenter: Option<Datacenter>, output: Output)
 
 fn join(token: &str, args: &ServeArgs, output: Output) -> Result<PathBuf> {
     let token = match token.strip_prefix('@') {
-        Some(file) => merganser_text::read(file, merganser_text::SMALL_FILE_BYTES_MAX)
+        Some(file) => merganser_server::text::read(file, merganser_server::text::SMALL_FILE_BYTES_MAX)
             .with_context(|| format!("failed to read {file}"))?,
         None => token.to_owned(),
     };

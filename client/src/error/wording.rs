@@ -192,7 +192,8 @@ impl Error {
                  other addresses",
             ),
             Error::NotEnoughReplicas { .. } => {
-                "wait for nodes to come back, or use a smaller quorum if the request takes one"
+                "wait for nodes to come back, or use a smaller quorum if the request takes one; a checked write \
+                 always needs a majority, but outside atomic keyspaces a put or patch without a condition does not"
             }
             Error::NoMajority { .. } => {
                 "key reads and writes are not affected; start the other voters, or if they are \

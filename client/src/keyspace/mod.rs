@@ -9,7 +9,6 @@ pub use reads::{Queried, QueryResult};
 
 use crate::{
     client::Client,
-    context::Context,
     entry::Expiry,
     error::Error,
     keyspace_ref::{ErasedOptions, KeyspaceRef},
@@ -48,7 +47,7 @@ struct Options {
     observed: Vec<Dot>,
     request_id: Option<RequestId>,
     conditional_updates: Option<bool>,
-    session: Option<Arc<Session>>,
+    session: Arc<Session>,
 }
 
 impl ErasedOptions for Options {}
@@ -103,7 +102,7 @@ impl Client {
             observed: Vec::new(),
             request_id: None,
             conditional_updates: None,
-            session: None,
+            session: Arc::clone(&self.shared.session),
         })
     }
 
@@ -138,42 +137,18 @@ impl Keyspace {
         &self.options.name
     }
 
-    /// Returns a handle with a new read-your-writes session.
+    /// Returns a handle with a session of its own, whose reads also never go back.
     ///
-    /// A read through this handle, its clones or its entries reflects everything that was previously read or
-    /// written through them, even at [`Quorum::One`]. The session tracks the last 8,192 keys. If the first
-    /// replicas to respond are behind, more replicas are read. If no reachable replica is up to date, the
-    /// read fails with [`Error::Stale`], which includes the data that is available.
-    ///
-    /// After the keyspace is truncated or restored from a backup, one request fails with
-    /// [`Error::InvalidContext`], and the session starts afresh.
+    /// Any handle reads what its client has written. This one, with its clones and entries, remembers the last 8,192
+    /// keys that were written or read through it, and also covers scans of a partition. If no reachable replica is up
+    /// to date, a read fails with [`Error::Stale`], which includes the data that is available.
     #[must_use]
     pub fn with_session(&self) -> Keyspace {
-        Keyspace::new(Options { session: Some(Arc::default()), ..self.clone_options() })
+        Keyspace::new(Options { session: Arc::new(Session::of_reads_and_writes()), ..self.clone_options() })
     }
 
-    pub(crate) fn session(&self) -> Option<&Session> {
-        self.options.session.as_deref()
-    }
-
-    /// Returns the contexts that a read of `key` must cover in this session.
-    fn at_least(&self, key: &[u8]) -> Vec<Bytes> {
-        self.options.session.as_ref().map(|session| session.known(key)).unwrap_or_default()
-    }
-
-    /// Records the `context` of a reply in the session, if there is one. It supersedes the `covered`
-    /// contexts.
-    pub(crate) fn update_session(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
-        if let Some(session) = &self.options.session {
-            session.record(key, covered, context);
-        }
-    }
-
-    /// Tells the session, if there is one, that a request with the `sent` contexts failed.
-    pub(crate) fn record_failure(&self, key: &[u8], sent: &[Bytes], error: &Error) {
-        if let (Some(session), Error::InvalidContext { .. }) = (&self.options.session, error) {
-            session.record_invalid(key, sent);
-        }
+    pub(crate) fn session(&self) -> &Session {
+        &self.options.session
     }
 
     /// Returns a handle that reads with the given quorum.

@@ -56,14 +56,16 @@ impl Keyspace {
             key: Bytes::copy_from_slice(key.as_ref()),
             patch: patch.text,
             format: patch.format.into(),
-            ttl_ms: self.expiry_to_wire().0,
+            ttl_ms: self.ttl_to_wire(),
             write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
             may_be_retry: self.options.request_id.is_some(),
             base: patch.context.base().cloned(),
             ..Default::default()
         };
-        if !patch.is_conditional {
+        if !patch.is_conditional && patch.context.is_empty() {
+            request.session = self.session().known(self.name(), &request.key);
+        } else if !patch.is_conditional {
             request.context = patch.context.to_wire();
         } else if patch.context.is_empty() {
             // On the wire, an empty condition would mean no condition.

@@ -8,7 +8,6 @@ use crate::{
     limits::check_key,
 };
 use bytes::Bytes;
-use merganser_primitives::id::AT_LEAST_MAX;
 use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -51,13 +50,12 @@ impl Keyspace {
     }
 
     /// Like [`Keyspace::get`], but the result includes every write that `context` covers, or the read fails
-    /// with [`Error::Stale`]. A session ([`Keyspace::with_session`]) does this automatically.
+    /// with [`Error::Stale`]. The client's own writes need no such context.
     pub async fn get_after(&self, key: impl AsRef<[u8]>, context: &Context) -> Result<Entry, Error> {
         let mut get = self.get_request(key.as_ref(), v1::Want::Resolved);
         if !context.is_empty() {
-            get.at_least.insert(0, context.to_wire());
+            get.at_least.push(context.to_wire());
         }
-        get.at_least.truncate(AT_LEAST_MAX);
         self.send_get(get).await
     }
 
@@ -71,7 +69,7 @@ impl Keyspace {
         match self.get_within(&get, self.options.timeout).await {
             // A gRPC status cannot carry values, so read the available data separately.
             Err(Error::Stale { missing, .. }) => {
-                get.at_least.clear();
+                (get.at_least, get.session) = (Vec::new(), None);
                 let found = self.get_within(&get, self.options.timeout.saturating_sub(began.elapsed())).await;
                 Err(Error::Stale { missing, found: found.ok().map(Box::new) })
             }
@@ -90,7 +88,7 @@ impl Keyspace {
     ) -> Result<v1::GetReply, Error> {
         let request = Request::Get(get.clone());
         let outcome = self.options.client.request((&self.options.name, &get.key), timeout, &request).await;
-        match outcome.inspect_err(|error| self.record_failure(&get.key, &get.at_least, error))? {
+        match outcome? {
             Outcome::Get(reply) => Ok(reply),
             _ => Err(Error::protocol("unexpected reply type for a get")),
         }
@@ -102,9 +100,14 @@ impl Keyspace {
         request: &v1::GetRequest,
         reply: v1::GetReply,
     ) -> Result<Entry, Error> {
-        check_session(&request.at_least, reply.heeds_at_least)?;
+        check_at_least(&request.at_least, reply.heeds_at_least)?;
         let entry = self.entry(request.key.clone(), reply)?;
-        self.update_session(&entry.key, &request.at_least, &entry.context);
+        self.session().record_read(
+            self.name(),
+            &entry.key,
+            request.session.as_ref(),
+            entry.context.as_bytes(),
+        );
         Ok(entry)
     }
 
@@ -138,7 +141,6 @@ impl Keyspace {
             resolution: Resolution::from_wire(reply.resolution),
             acks: reply.acks.unwrap_or_default(),
             merges_at_write: reply.merges_at_write,
-            accepts_reruns: reply.accepts_reruns,
             is_atomic: reply.atomic,
             uncertain: None,
         })
@@ -151,7 +153,8 @@ impl Keyspace {
             read: self.read_to_wire(),
             want: want as i32,
             timeout_ms: 0,
-            at_least: self.at_least(key),
+            at_least: Vec::new(),
+            session: self.session().known(self.name(), key),
             // The sort key, if any, is always sent as part of `key`.
             sort_key: Bytes::new(),
         }
@@ -182,28 +185,24 @@ impl Keyspace {
         context: Bytes,
     ) -> Result<QueryResult, Error> {
         check_key(key.as_ref())?;
-        let mut query = v1::QueryRequest {
+        let query = v1::QueryRequest {
             keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key.as_ref()),
             path,
             read: self.read_to_wire(),
             timeout_ms: 0,
             context,
-            at_least: self.at_least(key.as_ref()),
+            at_least: Vec::new(),
+            session: self.session().known(self.name(), key.as_ref()),
             sort_key: Bytes::new(),
         };
-        // `context` counts toward the limit.
-        query.at_least.truncate(AT_LEAST_MAX - 1);
-        let (key, covered) = (query.key.clone(), query.at_least.clone());
+        let (key, sent) = (query.key.clone(), query.session.clone());
         let request = Request::Query(query);
         let outcome =
             self.options.client.request((&self.options.name, &key), self.options.timeout, &request).await;
-        let Outcome::Query(reply) =
-            outcome.inspect_err(|error| self.record_failure(&key, &covered, error))?
-        else {
+        let Outcome::Query(reply) = outcome? else {
             return Err(Error::protocol("unexpected reply type for a query"));
         };
-        check_session(&covered, reply.heeds_at_least)?;
         let state = match reply.state() {
             v1::State::NotFound => State::NotFound,
             v1::State::Found => State::Found,
@@ -211,7 +210,7 @@ impl Keyspace {
         };
         let context =
             Context::new(reply.context, Details { expires_at_ms: reply.expires_at_ms, ..Details::default() });
-        self.update_session(&key, &covered, &context);
+        self.session().record_read(self.name(), &key, sent.as_ref(), context.as_bytes());
         if let Resolution::Unresolved { reason } = Resolution::from_wire(reply.resolution) {
             return Err(Error::Unresolved { reason });
         }
@@ -219,10 +218,10 @@ impl Keyspace {
     }
 }
 
-/// Fails if the node ignored the session's contexts, as nodes of earlier releases do.
-fn check_session(asked: &[Bytes], is_supported: bool) -> Result<(), Error> {
+/// Fails if the node ignored the contexts that a get had to cover.
+fn check_at_least(asked: &[Bytes], is_supported: bool) -> Result<(), Error> {
     match asked.is_empty() || is_supported {
         true => Ok(()),
-        false => Err(Error::protocol("the node runs an earlier release that does not support sessions")),
+        false => Err(Error::protocol(crate::link::TOO_OLD)),
     }
 }

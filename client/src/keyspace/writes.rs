@@ -6,7 +6,7 @@
 
 use super::Keyspace;
 use crate::{
-    basis::{Basis, basis_of},
+    basis::Basis,
     client::Sending,
     context::Context,
     entry::{Expiry, Written},
@@ -47,13 +47,12 @@ impl Keyspace {
         self.send(Request::Put(v1::PutRequest { refuse_overlap: true, ..put })).await
     }
 
-    /// Like [`Keyspace::put`], but only if R replicas have no version that `context` does not cover.
+    /// Like [`Keyspace::put`], but only if the key has no version that `context` does not cover.
     /// Otherwise writes nothing and fails with [`Error::Changed`]. [`crate::Entry::put_if_unchanged`] supplies the
     /// context automatically.
     ///
-    /// The condition is exact only in an atomic keyspace. Elsewhere, two conditional puts may both succeed during a
-    /// failure or through two datacenters. They then become siblings, which [`Written::siblings`] reports; in an `lww`
-    /// keyspace, the later one wins.
+    /// Of two writes that race on a condition, at most one succeeds. The check needs a majority of the key's
+    /// primaries, and otherwise fails with [`Error::NotEnoughReplicas`].
     pub async fn put_if_unchanged(
         &self,
         key: impl AsRef<[u8]>,
@@ -64,8 +63,8 @@ impl Keyspace {
         self.send(Request::Put(put)).await
     }
 
-    /// Writes `value` only if R replicas have no value for the key. Otherwise writes nothing and fails with
-    /// [`Error::Changed`]. Like [`Keyspace::put_if_unchanged`], this is exact only in an atomic keyspace.
+    /// Writes `value` only if the key has no value. Otherwise writes nothing and fails with
+    /// [`Error::Changed`]. Like [`Keyspace::put_if_unchanged`], this has one winner, and needs a majority.
     pub async fn put_if_absent(
         &self,
         key: impl AsRef<[u8]>,
@@ -94,7 +93,7 @@ impl Keyspace {
         self.send(Request::Delete(delete)).await
     }
 
-    /// Like [`Keyspace::delete`], but only if R replicas have no version that `context` does not cover.
+    /// Like [`Keyspace::delete`], but only if the key has no version that `context` does not cover.
     /// Otherwise deletes nothing and fails with [`Error::Changed`].
     pub async fn delete_if_unchanged(
         &self,
@@ -167,13 +166,11 @@ impl Keyspace {
                 (self.client().patch(self.timeout(), patch, sent_before).await, None)
             }
         };
-        let covered = plain.map(basis_of).unwrap_or_default();
         match outcome {
             Ok((Outcome::Write(reply), attempts)) => {
                 self.observe(plain, &reply);
-                let written = Written::from_wire(reply, plain, Some(attempts));
-                self.update_session(key, &covered, &written.context);
-                Ok(written)
+                self.session().record_write(self.name(), key, &write.covered(), &reply);
+                Ok(Written::from_wire(reply, plain, Some(attempts)))
             }
             Ok(_) => Err(Error::protocol("unexpected reply type for the request")),
             Err(Error::Uncertain(mut facts)) => {
@@ -181,10 +178,7 @@ impl Keyspace {
                     Some(PendingWrite { keyspace: self.to_ref(), request: write.clone(), first_sent });
                 Err(Error::Uncertain(facts))
             }
-            Err(error) => {
-                self.record_failure(key, &covered, &error);
-                Err(error)
-            }
+            Err(error) => Err(error),
         }
     }
 
@@ -202,7 +196,10 @@ impl Keyspace {
         basis: Basis,
     ) -> Result<v1::PutRequest, Error> {
         check_size("value", &value)?;
-        let (ttl_ms, expires_at_ms) = self.expiry_to_wire();
+        let (ttl_ms, expires_at_ms) = match self.options.expiry {
+            Expiry::AtMs(at_ms @ 1..) => (None, Some(at_ms)),
+            _ => (self.ttl_to_wire(), None),
+        };
         let mut put = v1::PutRequest {
             keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
@@ -222,15 +219,14 @@ impl Keyspace {
         Ok(put)
     }
 
-    /// Returns the fields `ttl_ms` and `expires_at_ms`.
-    pub(super) fn expiry_to_wire(&self) -> (Option<u64>, Option<u64>) {
+    /// Returns the field `ttl_ms`. Only a put can name a time of expiry, so other writes send the time until then.
+    pub(super) fn ttl_to_wire(&self) -> Option<u64> {
         match self.options.expiry {
-            Expiry::Unknown => (self.options.ttl.map(ttl_ms), None),
-            Expiry::Never | Expiry::AtMs(0) => (Some(0), None),
+            Expiry::Unknown => self.options.ttl.map(ttl_ms),
+            Expiry::Never | Expiry::AtMs(0) => Some(0),
             Expiry::AtMs(at_ms) => {
-                // Nodes of earlier releases know only the TTL, which depends on the client's clock.
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                (Some(at_ms.saturating_sub(now.as_millis() as u64).max(1)), Some(at_ms))
+                Some(at_ms.saturating_sub(now.as_millis() as u64).max(1))
             }
         }
     }
@@ -262,7 +258,7 @@ impl Keyspace {
             write: self.options.write.to_proto(self.options.strictness),
             request_id: self.request_id(),
             may_be_retry: self.options.request_id.is_some(),
-            ttl_ms: self.expiry_to_wire().0,
+            ttl_ms: self.ttl_to_wire(),
             extend_ttl: self.options.extend_ttl,
             query: self.options.apply_query.clone(),
             ..Default::default()

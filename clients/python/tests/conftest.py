@@ -3,8 +3,10 @@
 import asyncio
 import collections
 import inspect
+import json
 import os
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import grpc
 import pytest
@@ -17,6 +19,14 @@ from merganser.v1 import kv_pb2 as kv
 
 # This poller runs every five seconds, which completes a handshake with grpcio's server but not with a node.
 os.environ["GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS"] = "0"
+FAILURES = json.loads((Path(__file__).parents[2] / "conformance" / "failures.json").read_text())
+
+
+def add_advice(problem):
+    """Adds the advice that a node gives for this kind of problem, unless the test has set some."""
+    row = FAILURES.get(problem.WhichOneof("detail"))
+    if row and not problem.retry and not problem.effect:
+        problem.MergeFrom(kv.Problem(**{name: f"{name}_{row[name]}".upper() for name in ("effect", "retry")}))
 
 
 class Node(grpc.GenericRpcHandler):
@@ -35,13 +45,17 @@ class Node(grpc.GenericRpcHandler):
         def handle(request, context):
             self.requests[name].append(request)
             if name == "Now":
-                return kv.NowReply(moment=kv.Moment(session=7, running_ms=1000))
+                return kv.NowReply(moment=kv.Moment(session=7, running_ms=1000), heeds_store_by=True)
             if not self.replies[name]:
                 return getattr(file, method.output_type.name)()
             reply = self.replies[name].pop(0)
             if callable(reply):
                 reply = reply()
+            if isinstance(reply, kv.BatchGetReply | kv.BatchWriteReply):
+                for item in reply.items:
+                    add_advice(item.problem)
             if isinstance(reply, kv.Problem):
+                add_advice(reply)
                 detail = any_pb2.Any()
                 detail.Pack(reply)
                 status = status_pb2.Status(details=[detail]).SerializeToString()

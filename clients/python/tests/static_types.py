@@ -1,8 +1,6 @@
 """Checked by mypy, not run: each client's methods have the types that its callers expect."""
 
-from typing import Any
-
-from typing_extensions import assert_type
+from typing import Any, assert_type
 
 import merganser
 from merganser import aio

@@ -15,13 +15,11 @@ from pathlib import Path
 import pytest
 
 import merganser
-from merganser import Apply, Delete, Put, _batch, _missing, _session
-from merganser._cluster import Cluster
+from merganser import Apply, Delete, Put, _session
 from merganser.v1 import keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
 UNCERTAIN = kv.Problem(uncertain={"dot": {"actor": 1, "counter": 3}})
-DOUBTFUL = kv.GetReply(state=kv.STATE_NOT_FOUND, acks={"sloppy": True})
 RESOLVED = {"kind": kv.Resolution.KIND_RESOLVED}
 
 
@@ -136,17 +134,17 @@ def test_a_scan_in_a_session_rereads_what_the_page_lacks(db, node, done):
         (b"3", b"new"),
         (b"4", b"other"),
     ]
-    assert [get.at_least[0] for get in node.requests["BatchGet"][0].items] == [b"w1", b"w2"]
+    assert [get.session.contexts[0] for get in node.requests["BatchGet"][0].items] == [b"w1", b"w2"]
 
 
 def test_a_session_is_bounded():
-    session = _session.Session()
+    session = _session.Session(includes_reads=False)
     for number in range(_session.KEYS_MAX + 1):
-        session.record((b"%d" % number, b""), (), b"context")
+        session.record_write(("k", b"%d" % number, b""), (), b"context", 2)
     for number in range(20):
-        session.record((b"1", b""), (), b"%d" % number)
-    assert session.known((b"0", b"")) == []
-    assert session.known((b"1", b"")) == [b"%d" % number for number in range(12, 20)]
+        session.record_write(("k", b"1", b""), (), b"%d" % number, 2)
+    assert session.known(("k", b"0", b"")).contexts == ()
+    assert session.known(("k", b"1", b"")).contexts == tuple(b"%d" % number for number in range(12, 20))
 
 
 def test_a_setting_can_be_changed_to_its_zero_value(db, node, done):
@@ -341,58 +339,3 @@ def test_a_scan_warns_once_of_a_prefix(db, node, done, caplog):
     for partition, warnings in ("/cfg", 0), ("/cfg/", 1), ("/cfg/", 1):
         assert not done(db.keyspace("k").scan(partition).page()).items
         assert caplog.text.count("not a prefix") == warnings
-
-
-def test_a_key_is_not_missing_if_the_client_closes_while_it_asks_a_primary(db, node, done, monkeypatch):
-    node.replies["Get"] = [kv.GetReply(state=kv.STATE_NOT_FOUND, acks={"sloppy": True})]
-    confirm = Cluster.confirm
-
-    async def close_after_first_reply(cluster, target, limit):
-        if not node.replies["Get"]:
-            await cluster.close()
-        return await confirm(cluster, target, limit)
-
-    monkeypatch.setattr(Cluster, "confirm", close_after_first_reply)
-    with pytest.raises(merganser.Refused, match="closed"):
-        done(db.keyspace("k").get("a"))
-
-
-def test_a_batch_reports_no_unchecked_key_as_missing(db, node, done, monkeypatch):
-    node.replies["BatchGet"] = [kv.BatchGetReply(items=[{"reply": DOUBTFUL}] * 3)]
-    monkeypatch.setattr(_batch, "_CHECKS_IN_FLIGHT", 2)
-    # The time runs out once two checks are in flight.
-    both = threading.Barrier(2, lambda: monkeypatch.setattr(_missing, "monotonic", lambda: float("inf")))
-
-    def answer():
-        both.wait(5)
-        return kv.GetReply(state=kv.STATE_FOUND, siblings=[{"value": b"milk"}])
-
-    node.replies["Get"] = [answer] * 2
-    first, second, third = done(db.keyspace("k").batch_get(["a", "b", "c"]))
-    assert first.value == second.value == b"milk"
-    assert isinstance(third, merganser.Unavailable)
-
-
-def test_a_slow_retry_leaves_time_for_checks(db, node, done, monkeypatch):
-    def retry():
-        later = _batch.monotonic() + 3600
-        for module in (_batch, _missing):
-            monkeypatch.setattr(module, "monotonic", lambda: later)
-        return kv.BatchGetReply(items=[{"reply": found(b"tea")}])
-
-    items = [{"reply": DOUBTFUL}, {"problem": {"not_enough_replicas": {}}}]
-    node.replies["BatchGet"] = [kv.BatchGetReply(items=items), retry]
-    node.replies["Get"] = [found(b"milk")]
-    assert [entry.value for entry in done(db.keyspace("k").batch_get(["a", "b"]))] == [b"milk", b"tea"]
-
-
-def test_a_batch_checks_missing_keys_at_exit(node):
-    node.replies["BatchGet"] = [kv.BatchGetReply(items=[{"reply": DOUBTFUL}] * 2)]
-    node.replies["Get"] = [found(b"milk")] * 2
-    program = f"""
-import atexit, merganser
-keys = merganser.connect("{node.address}").keyspace("k")
-atexit.register(lambda: print([entry.value for entry in keys.batch_get(["a", "b"])]))
-"""
-    output = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=60)
-    assert output == "[b'milk', b'milk']\n"

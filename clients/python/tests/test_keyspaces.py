@@ -15,3 +15,11 @@ def test_other_settings_are_refused(db, node, done):
     done(db.admin.create_keyspace("k", exist_ok=True, policy="lww", copies={"default": 3}, must_match=True))
     with pytest.raises(merganser.AlreadyExists, match="other settings: policy, durability"):
         done(db.admin.create_keyspace("k", exist_ok=True, policy="atomic", durability="sync"))
+
+
+def test_an_unconfirmed_drop_is_uncertain(db, node, done):
+    uncertain = kv.Uncertain(change="7", cause=kv.Uncertain.CAUSE_UNACKNOWLEDGED)
+    node.replies["Drop"] = [kv.Problem(uncertain=uncertain, effect=kv.Problem.EFFECT_UNKNOWN)]
+    with pytest.raises(merganser.UncertainChange):
+        done(db.admin.drop_keyspace("k", keep=0))
+    assert len(node.requests["Drop"]) == 1

@@ -34,7 +34,7 @@ class Node(kv_pb2_grpc.KvServicer):
         self.release = threading.Event()
 
     def Now(self, request, context):
-        return kv.NowReply(moment=kv.Moment(session=7))
+        return kv.NowReply(moment=kv.Moment(session=7), heeds_store_by=True)
 
     def Get(self, request, context):
         if request.key == b"held":

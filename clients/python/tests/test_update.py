@@ -13,7 +13,7 @@ FIRST, RERUN = kv.PutRequest.UPDATE_RUN_FIRST, kv.PutRequest.UPDATE_RUN_RERUN
 
 def count(n):
     reply = kv.GetReply(state=kv.STATE_FOUND, siblings=[{"value": b'{"n":%d}' % n}], context=b"read")
-    reply.merges_at_write = reply.accepts_base = reply.accepts_reruns = reply.heeds_at_least = True
+    reply.merges_at_write = reply.accepts_base = reply.heeds_at_least = True
     return reply
 
 

@@ -19,7 +19,6 @@ import { parseJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
 import type { QueryOptions, WriteOptions } from "./options.js";
 import type { PartialAnswer, Written } from "./results.js";
-import { causeOf } from "./retry.js";
 
 export type Options = QueryOptions & WriteOptions;
 
@@ -43,25 +42,25 @@ export interface Status extends Pick<PartialAnswer, "context" | "unresolved" | "
 export class AutomergeKey {
   readonly #keyspace: Keyspace;
   readonly #key: Key;
-  #isOldModule = false;
+  #isFirstModule = false;
 
   constructor(keyspace: Keyspace, key: Key) {
     this.#keyspace = keyspace;
     this.#key = key;
   }
 
-  /** Whether `status` found a module of release 0.1.2 or earlier, which knows neither `?status` nor `fold`. */
-  get isOldModule(): boolean {
-    return this.#isOldModule;
+  /** Whether `status` found the module `automerge-7e2c27e`, which knows neither `?status` nor `fold`. */
+  get isFirstModule(): boolean {
+    return this.#isFirstModule;
   }
 
   async status(options: Options | undefined): Promise<Status> {
     let reply: PartialAnswer;
     try {
-      reply = await this.#query(this.#isOldModule ? "?heads" : "?status", options);
+      reply = await this.#query(this.#isFirstModule ? "?heads" : "?status", options);
     } catch (error) {
-      if (this.#isOldModule || !isUnknownQuery(error)) throw error;
-      this.#isOldModule = true;
+      if (this.#isFirstModule || !isUnknownQuery(error)) throw error;
+      this.#isFirstModule = true;
       return this.status(options);
     }
     const parsed = reply.result ? parseJson(reply.result) : [];
@@ -87,18 +86,8 @@ export class AutomergeKey {
   ): Promise<Uint8Array> {
     if (Automerge.hasHeads(doc, heads)) return new Uint8Array();
     const known = among(doc, [...shared, ...heads, ...Automerge.getHeads(doc)]);
-    const atLeast = { ...options, atLeast: context };
-    try {
-      return (await this.#query(`?since=${known.join(",")}`, atLeast)).result ?? new Uint8Array();
-    } catch (error) {
-      if (!(error instanceof InvalidArgument && this.#isOldModule)) throw error;
-      // An old module has no answer above 4 MiB. The state itself will do, unless it has a quarantined change.
-      const entry = await this.#keyspace.get(this.#key, atLeast);
-      const { result } = await this.#query("?problems", { ...options, atLeast: entry.context });
-      const state = entry.value;
-      if (!state || !result || (parseJson(result) as { aside: unknown[] }).aside.length > 0) throw error;
-      return state;
-    }
+    const { result } = await this.#query(`?since=${known.join(",")}`, { ...options, atLeast: context });
+    return result ?? new Uint8Array();
   }
 
   /** Stores a document without changes, unless the keyspace was truncated after that read. Returns the new context. */
@@ -228,15 +217,12 @@ export function isTooLarge(error: unknown): boolean {
 }
 
 function isPluginAtWork(error: unknown): boolean {
-  const cause = error instanceof Unresolved ? causeOf(error.problem?.unresolved) : undefined;
+  const cause = error instanceof Unresolved ? error.problem?.unresolved?.cause : undefined;
   return cause === Unresolved_Cause.CAUSE_TIMED_OUT || cause === Unresolved_Cause.CAUSE_PENDING;
 }
 
-/** Returns whether the module does not know a query. Nodes before release 0.1.3 say that only in the text. */
 function isUnknownQuery(error: unknown): boolean {
-  if (error instanceof InvalidArgument) return error.problem?.invalidArgument?.field === "path";
-  const detail = error instanceof Unresolved ? error.problem?.unresolved : undefined;
-  return detail?.cause === Unresolved_Cause.CAUSE_UNSPECIFIED && detail.reason.includes("the questions are");
+  return error instanceof InvalidArgument && error.problem?.invalidArgument?.field === "path";
 }
 
 function isHeads(value: unknown): value is Automerge.Heads {

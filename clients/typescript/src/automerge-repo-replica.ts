@@ -127,8 +127,8 @@ export class Replica {
   /** Applies what the cluster has, and returns its status. */
   async pull(): Promise<Status> {
     const status = await this.#key.status(undefined);
-    if (this.#key.isOldModule) {
-      throw new InvalidArgument(`the keyspace ${this.#keyspace.name} needs the plugin of release 0.1.3 or later`);
+    if (this.#key.isFirstModule) {
+      throw new InvalidArgument(`the keyspace ${this.#keyspace.name} needs the current \`automerge\` plugin`);
     }
     if (status.heads.length === 0 && status.unresolved !== undefined) throw new Unresolved(status.unresolved);
     this.#see(idsOf(status), status.context);
@@ -153,8 +153,11 @@ export class Replica {
     const { heads } = this;
     const changes = readChanges(this.#backend.saveSince(status.heads));
     if (changes.length === 0 && this.isAcknowledged) return;
+    // If that read has lagged, the check that followed it has found the document, which a delete may still remove.
+    const found = status.exists ? undefined : this.#identity.foundContext;
+    const basis = found ? { ...status, exists: true, context: Buffer.from(found) } : status;
     try {
-      await this.#key.replicate(changes, status);
+      await this.#key.replicate(changes, basis);
     } catch (error) {
       // The reason may be that the key has just been deleted.
       if (error instanceof InvalidValue) await this.pull();

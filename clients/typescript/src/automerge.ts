@@ -1,6 +1,8 @@
 // Syncs documents of the `@automerge/automerge` package with a keyspace whose policy is `automerge`.
 
 import * as Automerge from "@automerge/automerge";
+import { isSameDocument, predatesAnchor } from "./anchors.js";
+import { type Anchors, AutomergeAnchors } from "./automerge-anchors.js";
 import {
   beginsWithDocument,
   byteLength,
@@ -24,15 +26,15 @@ type Sent = "document" | "changes" | "nothing";
 const CHANGES_BYTES_MAX = 512 << 10;
 /** How often a sync starts again because the replicas that got a write lacked what it had read. */
 const RESTARTS_MAX = 3;
-/** The one id by which `readSince` follows a document: the key has some of its changes. */
-const OVERLAP = 0;
+/** The one id by which `readSince` follows a document: the key has the document. */
+const MATCH = 0;
 
 /** The histories that a key is known to have had, each with the context of the latest read that showed it. */
 const stored = new WeakMap<object, Uint8Array | undefined>();
 
 export interface AutomergeRemoteOptions {
   /**
-   * Stores a loaded, cloned or merged document although the key has none of its changes. Without this option, it counts
+   * Stores a loaded, cloned or merged document although the key does not have it. Without this option, it counts
    * as a copy of a deleted document. A delete after the first sync holds either way.
    */
   create?: boolean;
@@ -41,6 +43,7 @@ export interface AutomergeRemoteOptions {
 /** The cluster's copy of one Automerge document. */
 export class AutomergeRemote {
   readonly #key: AutomergeKey;
+  readonly #anchors: AutomergeAnchors;
   /** The heads after the last sync. They spare the next one from fetching the history before them. */
   #shared: Automerge.Heads = [];
   /** Stored changes that wait for a dependency. No heads show them, and each write of them would wake watches again. */
@@ -51,6 +54,7 @@ export class AutomergeRemote {
   constructor(keyspace: Keyspace, key: Key, options: AutomergeRemoteOptions = {}) {
     this.#mayCreate = options.create ?? false;
     this.#key = new AutomergeKey(keyspace, key);
+    this.#anchors = new AutomergeAnchors(keyspace.name, key);
   }
 
   /** Why acknowledged writes were missing from the cluster's copy when the last sync began, if any were. */
@@ -104,12 +108,20 @@ export class AutomergeRemote {
 
     let shared = remote.heads;
     let sent: Sent = "nothing";
+    let anchor: Uint8Array | undefined;
     const waiting = waitingChanges(doc);
     const unsent = waiting.filter(({ hash }) => !remote.exists || !this.#storedWaiting.has(hash));
     if (own.length > 0 || unsent.length > 0) {
-      const both = joined(doc, incoming);
+      let both = joined(doc, incoming);
+      let anchors = this.#anchors.all(doc, both);
       try {
         remote = await this.#failIfRemoved(doc, both, remote, options);
+        const hasEdits = Automerge.getHeads(both).some((head) => !remote.heads.includes(head));
+        if (hasEdits && among(both, [...anchors.keys()]).length === 0) {
+          both = this.#anchors.add(both === doc ? Automerge.clone(newest(doc)) : both, !remote.exists && !isNew(doc));
+          anchor = Automerge.getLastLocalChange(both);
+          anchors = this.#anchors.all(doc, both);
+        }
         shared = Automerge.getHeads(both);
         sent = await this.#send(both, unsent, remote, options);
       } catch (error) {
@@ -126,15 +138,16 @@ export class AutomergeRemote {
       } finally {
         if (both !== doc) Automerge.free(both);
       }
-      if (own.length > 0) this.#noteStored(doc);
+      const context = anchor && (await this.#contextWith(anchors, options));
+      if (own.length > 0) this.#noteStored(doc, anchors, context);
     }
     // A second document, or changes on top of an old version, make the node load its copy until it is folded.
     const isDistant = sent === "changes" && beginsWithDocument(incoming);
     const isFoldDue = remote.exists && (sent === "document" || isDistant);
-    if (isFoldDue && !this.#key.isOldModule) await this.#key.fold(remote, options);
+    if (isFoldDue && !this.#key.isFirstModule) await this.#key.fold(remote, options);
     this.#shared = shared;
     this.#storedWaiting = new Set(waiting.map(({ hash }) => hash));
-    return incoming;
+    return anchor ? Buffer.concat([incoming, anchor]) : incoming;
   }
 
   /** Fails if `doc` is a copy of a document that the key has lost. Returns the status on which to base writes. */
@@ -144,25 +157,34 @@ export class AutomergeRemote {
     remote: Status,
     options: Options | undefined,
   ): Promise<Status> {
-    if (overlaps(doc, both, remote)) {
-      this.#noteStored(doc, remote.context);
+    if (isSameDocument(this.#anchors.compare(doc, both, remote.heads))) {
+      this.#noteStored(doc, this.#anchors.all(doc, both), remote.context);
       return remote;
     }
     if (this.#mayCreate || isNew(doc)) return remote;
     const read = async (quorum?: QueryOptions): Promise<KeyState> => {
       const status = await this.#key.status({ ...options, ...quorum });
       const incoming = await this.#key.fetch(doc, this.#shared, status, options);
-      const hasOverlap = await withChanges(doc, incoming, (both) => overlaps(doc, both, status));
-      return { ...status, ids: hasOverlap ? [OVERLAP] : [] };
+      const comparison = await withChanges(doc, incoming, (both) => this.#anchors.compare(doc, both, status.heads));
+      return { ...status, ids: isSameDocument(comparison) ? [MATCH] : [], predatesAnchor: predatesAnchor(comparison) };
     };
-    const later = await readSince(read, { ids: [OVERLAP], context: stored.get(Automerge.getBackend(doc)) });
+    const later = await readSince(read, { ids: [MATCH], context: stored.get(Automerge.getBackend(doc)) });
     if (later.isGone) throw new Removed();
     // Only a quarantined or pending put leaves this open.
-    if (later.ids.length === 0) throw new Unresolved(`the key may have lost the document: ${later.unresolved}`);
+    if (later.ids.length === 0 && later.unresolved !== undefined) {
+      throw new Unresolved(`the key may have lost the document: ${later.unresolved}`);
+    }
     return { ...remote, exists: true, context: Buffer.from(later.context) };
   }
 
-  #noteStored<T>(doc: Automerge.Doc<T>, context?: Uint8Array): void {
+  /** Returns the context of a read that shows a new anchor, or an empty one. An earlier read cannot prove its loss. */
+  async #contextWith(anchors: Anchors, options: Options | undefined): Promise<Uint8Array> {
+    const { heads, context } = await this.#key.status(options);
+    return heads.some((head) => anchors.has(head)) ? context : new Uint8Array();
+  }
+
+  #noteStored<T>(doc: Automerge.Doc<T>, anchors: Anchors, context?: Uint8Array): void {
+    this.#anchors.adopt(doc, anchors);
     const history = Automerge.getBackend(doc);
     stored.set(history, context ?? stored.get(history));
     this.#mayCreate = false;
@@ -178,8 +200,8 @@ export class AutomergeRemote {
   async #send<T>(doc: Automerge.Doc<T>, unsent: Change[], remote: Status, options?: Options): Promise<Sent> {
     const sendDocument = async (): Promise<boolean> => {
       const saved = Automerge.save(doc);
-      // An old module cannot merge two large documents, and only an operation is refused for that in time.
-      const mayPut = !this.#key.isOldModule || remote.heads.length === 0;
+      // The first module cannot merge two large documents, and only an operation is refused for that in time.
+      const mayPut = !this.#key.isFirstModule || remote.heads.length === 0;
       if (saved.length > (mayPut ? VALUE_BYTES_MAX : OPERATION_BYTES_MAX)) return false;
       await this.#key.write(saved, remote, slowly(options));
       return true;
@@ -209,26 +231,13 @@ async function withChanges<T, Result>(
   incoming: Uint8Array,
   use: (both: Automerge.Doc<T>) => Result | Promise<Result>,
 ): Promise<Result> {
-  // A document without changes overlaps nothing, so it needs no copy of the key's.
+  // A document without changes matches nothing, so it needs no copy of the key's.
   const both = Automerge.getBackend(doc).getHeads().length > 0 ? joined(doc, incoming) : doc;
   try {
     return await use(both);
   } finally {
     if (both !== doc) Automerge.free(both);
   }
-}
-
-/** Returns whether the key has any change of `doc`. `both` has the changes of the two. */
-function overlaps<T>(doc: Automerge.Doc<T>, both: Automerge.Doc<T>, { heads }: Status): boolean {
-  if (heads.length === 0) return false;
-  const lacking = Automerge.getBackend(both).getChangesMeta(among(both, heads));
-  const dependencies = new Map(lacking.map(({ hash, deps }) => [hash, deps]));
-  const own = new Set(Automerge.getBackend(doc).getHeads());
-  for (const hash of own) {
-    if (!dependencies.has(hash)) return true;
-    for (const earlier of dependencies.get(hash) ?? []) own.add(earlier);
-  }
-  return false;
 }
 
 /** Returns whether no key can have had the document, because all its changes were made in it, and never synced. */
@@ -264,9 +273,12 @@ function isWritable<T>(doc: Automerge.Doc<T>): boolean {
 }
 
 /**
- * All versions of a document share one history, and a view without heads is a writable version at its end. A clone
- * would not do: it has a history of its own, so overlapping syncs would each return a part of the edits.
+ * Returns a writable version at the end of the history that all versions of a document share. A clone would not do:
+ * it has a history of its own, so overlapping syncs would each return a part of the edits. Automerge has no function
+ * for this, so the version is made as `Automerge.load` makes it, with the options that the document was given.
  */
 function newest<T>(doc: Automerge.Doc<T>): Automerge.Doc<T> {
-  return Automerge.view(doc, undefined as unknown as Automerge.Heads);
+  const handle = Automerge.getBackend(doc);
+  const { freeze, patchCallback } = Reflect.get(doc, Symbol.for("_am_meta")) as Automerge.InitOptions<T>;
+  return handle.materialize("/", undefined, { handle, freeze, patchCallback }) as Automerge.Doc<T>;
 }

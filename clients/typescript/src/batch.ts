@@ -7,7 +7,6 @@ import { fromProblem, isReplyTooLarge, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, type Key, refuseRequestId, toKey } from "./input.js";
 import { type Attempt, type Link, nodeTimeoutMs } from "./link.js";
-import { isDoubtful } from "./missing.js";
 import type { ApplyOptions, CallOptions, DeleteBasis, GetOptions, PutBasis, PutOptions } from "./options.js";
 import * as requests from "./requests.js";
 import { type Result, settle, settled, type Written } from "./results.js";
@@ -18,7 +17,6 @@ const PART_ITEMS_MAX = 1000;
 const PART_BYTES_MAX = 1.5 * (1 << 20);
 const PARTS_IN_FLIGHT = 4;
 const RETRIES_IN_FLIGHT = 16;
-const CHECKS_IN_FLIGHT = 64;
 
 type ValueOptions = Pick<PutOptions, "ttlMs" | "contentType">;
 
@@ -39,26 +37,20 @@ export type BatchWriteWithId = BatchWrite & Pick<PutOptions, "requestId">;
 interface Batch<Request, Reply, Value> {
   sizeOf(request: Request): number;
   send(link: Link, part: Request[], attempt: Attempt): Promise<{ reply?: Reply; problem?: wire.Problem }[]>;
-  /** Whether `accept` has to ask a primary. */
-  needsCheck?(reply: Reply): boolean;
-  accept(request: Request, reply: Reply, limits: Attempt): Value | Promise<Value>;
+  accept(request: Request, reply: Reply): Value;
   retry(request: Request, failed: FailedAttempt, limits: Attempt, sentAt: number): Promise<Value>;
 }
 
 export function batchGet(store: Store, keys: readonly Key[], options: GetOptions): Promise<Result<Entry>[]> {
   const gets = keys.map((key) => settle(() => store.getRequest(toKey(key), options)));
   return run<wire.GetRequest, wire.GetReply, Entry>(store, gets, options, {
-    sizeOf: (get) => sizeOf([get.key, get.sortKey, ...get.atLeast]),
+    sizeOf: (get) => sizeOf([get.key, get.sortKey, ...get.atLeast, ...(get.session?.contexts ?? [])]),
     async send(link, part, attempt) {
       const timeoutMs = nodeTimeoutMs(attempt);
       const items = part.map((get) => ({ ...get, timeoutMs }));
       return (await link.call(wire.KvService.batchGet, { items }, attempt)).items;
     },
-    needsCheck: isDoubtful,
-    async accept(get, reply, limits) {
-      // The checks of all missing keys share the batch's timeout.
-      return store.entry(get, await store.checkMissing(get, reply, { ...limits, isExplicit: true }));
-    },
+    accept: (get, reply) => store.entry(get, reply),
     retry: (get, failed, limits) => store.get(get, limits, isReplyTooLarge(failed.error) ? undefined : failed),
   });
 }
@@ -119,7 +111,6 @@ async function run<Request, Reply, Value>(
     parts[parts.length - 1].push({ index, request: item.value });
   }
 
-  let checking = Promise.resolve();
   await forEach(parts, PARTS_IN_FLIGHT, async (part) => {
     const located = await settled(cluster.locate(limits));
     if (!located.ok) {
@@ -136,31 +127,21 @@ async function run<Request, Reply, Value>(
     const at = performance.now();
     if (!sent.ok) cluster.report(link, sent.error, limits, at - sentAt);
     const failures: { index: number; request: Request; failed: FailedAttempt }[] = [];
-    const checks: { index: number; accept: () => Promise<Value> }[] = [];
     for (const [position, { index, request }] of part.entries()) {
       try {
         if (!sent.ok) throw sent.error;
         const { reply, problem } = sent.value.length === part.length ? sent.value[position] : {};
         if (!reply) throw problem ? fromProblem(problem) : new ServerError("the reply lacks an outcome for each item");
-        const accept = async () => batch.accept(request, reply, limits);
-        if (batch.needsCheck?.(reply)) checks.push({ index, accept });
-        else results[index] = await settled(accept());
+        results[index] = settle(() => batch.accept(request, reply));
       } catch (error) {
         if (error instanceof Late) link.forgetClock();
         failures.push({ index, request, failed: { link, error: typed(error), at } });
       }
     }
-    // Neither retries nor later parts wait for the checks.
-    checking = checking.then(() =>
-      forEach(checks, CHECKS_IN_FLIGHT, async ({ index, accept }) => {
-        results[index] = await settled(accept());
-      }),
-    );
     await forEach(failures, RETRIES_IN_FLIGHT, async ({ index, request, failed }) => {
       results[index] = await settled(batch.retry(request, failed, limits, sentAt));
     });
   });
-  await checking;
   return results;
 }
 

@@ -101,7 +101,7 @@ export class Client {
 
   /** Returns a handle on a keyspace, without checking that it exists. */
   keyspace(name: string, defaults: KeyspaceOptions = {}): Keyspace {
-    return new Keyspace(new Store(this.#cluster, name, { ...defaults }, undefined));
+    return new Keyspace(new Store(this.#cluster, name, { ...defaults }, this.#cluster.session));
   }
 
   /**

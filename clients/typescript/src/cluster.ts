@@ -18,12 +18,12 @@ import type { Wait } from "./health.js";
 import { timeout, toRequestId } from "./input.js";
 import { Limiter } from "./limiter.js";
 import type { Attempt, Link } from "./link.js";
-import type { ReadReply } from "./missing.js";
 import { Observed } from "./observed.js";
 import { ReplySizes } from "./reply-sizes.js";
 import type { CallOptions } from "./options.js";
 import { isPluginTimeout, mayHaveApplied, nextStep, WriteAttempts } from "./retry.js";
 import { type Placed, Router } from "./routing.js";
+import { Session } from "./session.js";
 
 /** The least default timeout of a change, because every node may have to compile a plugin. */
 export const CHANGE_TIMEOUT_MS = 30_000;
@@ -65,11 +65,12 @@ export interface Request<T> {
   readonly target?: Placed;
   /** The size of what it writes, or is expected to read. */
   readonly bytes?: () => number;
-  send(link: Link, attempt: Attempt, isRetry: boolean): Promise<T>;
+  send(link: Link, attempt: Attempt): Promise<T>;
 }
 
 export class Cluster {
   readonly observed = new Observed();
+  readonly session = new Session(false);
   readonly replySizes = new ReplySizes();
   readonly limits: Limits;
   readonly #nodes: Nodes;
@@ -163,7 +164,8 @@ export class Cluster {
    */
   report(link: Link, error: MerganserError, { signal }: Attempt, waitedMs: number): void {
     if (signal?.aborted && waitedMs < SILENT_AFTER_MS) return;
-    if (error instanceof Unavailable || error instanceof NotServing) this.#demote(link);
+    // A node that reaches too few replicas may be on the small side of a network partition.
+    if ([Unavailable, NotServing, NotEnoughReplicas].some((kind) => error instanceof kind)) this.#demote(link);
   }
 
   #demote(link: Link): void {
@@ -182,39 +184,6 @@ export class Cluster {
       !this.limits.isAttemptTimeoutExplicit &&
       usable.some((other) => other !== link && !other.health.isHung());
     return link.health.monitor({ ...how, mayLeave }, (monitor) => send({ ...attempt, monitor }));
-  }
-
-  /**
-   * Makes a read of one primary at each node until it succeeds. Returns nothing if all nodes fail within half of the
-   * time, and times out if that takes longer.
-   */
-  async askPrimary<Reply extends ReadReply>(
-    target: Placed,
-    limits: Attempt,
-    send: (link: Link, attempt: Attempt) => Promise<Reply>,
-  ): Promise<Reply | undefined> {
-    // The default timeout does not include the wait in the queue.
-    const deadline = limits.isExplicit ? limits.deadline : performance.now() + this.limits.timeoutMs;
-    // A later failure may be due to the deadline, because a node gives up shortly before it.
-    const halfway = (performance.now() + deadline) / 2;
-    for (const link of this.#order(target).slice(0, this.limits.attemptsMax - 1)) {
-      if (performance.now() >= deadline || link.health.isHung()) continue;
-      const sendIfLocal = (attempt: Attempt) => this.ifLocal(link, attempt, () => send(link, attempt));
-      const reply = await this.monitor(
-        link,
-        this.attempt({ ...limits, deadline }),
-        { mayLeave: true },
-        sendIfLocal,
-      ).catch((error: unknown) => {
-        const interruption = this.#interruption(typed(error), limits);
-        if (interruption) throw interruption;
-        return undefined;
-      });
-      // One primary is less than the quorum that the caller asked for.
-      if (reply?.acks) return { ...reply, acks: { ...reply.acks, sloppy: true } };
-    }
-    if (performance.now() < halfway) return undefined;
-    throw new Unavailable("timed out before a primary confirmed that the key is missing", true);
   }
 
   #order(target: Placed | undefined): readonly Link[] {
@@ -257,7 +226,7 @@ export class Cluster {
     return this.#tryInTurn({
       ...request,
       limits,
-      send: (link, attempt, isRetry) => this.ifLocal(link, attempt, () => request.send(link, attempt, isRetry)),
+      send: (link, attempt) => this.ifLocal(link, attempt, () => request.send(link, attempt)),
     });
   }
 
@@ -269,7 +238,7 @@ export class Cluster {
     if (earlier) writes.record(earlier);
     let node = failed ? links.indexOf(failed.link) : 0;
     // Both say more than a last attempt that merely ran out of time.
-    let tooFew: { link: Link; error: MerganserError } | undefined;
+    let tooFew: MerganserError | undefined;
     let unreached: MerganserError | undefined;
     const isAlwaysSlow = request.isSlow ?? limits.isSlow;
     let isSlow = isAlwaysSlow;
@@ -283,10 +252,8 @@ export class Cluster {
           // A write that turns out to be slow is repeated, so it must have time for two attempts.
           const hasTime = kind === "read" || limits.deadline - began >= 2 * this.limits.attemptTimeoutMs;
           const mayLeave = hasTime && attempts < this.limits.attemptsMax;
-          const send = (attempt: Attempt) => request.send(link, attempt, attempts > 1);
-          const reply = await (isSlow ? send(limits) : this.monitor(link, this.attempt(limits), { mayLeave }, send));
-          if (tooFew && tooFew.link !== link) this.#demote(tooFew.link);
-          return reply;
+          const send = (attempt: Attempt) => request.send(link, attempt);
+          return await (isSlow ? send(limits) : this.monitor(link, this.attempt(limits), { mayLeave }, send));
         } catch (error) {
           failure = { link, error: typed(error), at: performance.now() };
           this.report(link, failure.error, limits, failure.at - began);
@@ -300,7 +267,7 @@ export class Cluster {
       }
       writes.record(error);
       const remainingMs = limits.deadline - performance.now();
-      if (error instanceof NotEnoughReplicas || error.code === "no_majority") tooFew = failure;
+      if (error instanceof NotEnoughReplicas || error.code === "no_majority") tooFew = error;
       if (error instanceof Unavailable && remainingMs > 1) unreached = error;
 
       const attemptsMax = limits.urgentAttemptMs ? Infinity : this.limits.attemptsMax;
@@ -310,7 +277,7 @@ export class Cluster {
       // Another attempt of a change would run out of time, and turn a definite failure into an uncertain one.
       const isHopeless = kind === "change" && remainingMs < 2 * (at - began);
       if (!step || isHopeless || limits.signal?.aborted || this.#isClosed) {
-        const clearest = error instanceof Unavailable ? (tooFew?.error ?? unreached ?? error) : error;
+        const clearest = error instanceof Unavailable ? (tooFew ?? unreached ?? error) : error;
         const last = this.#interruption(error, limits) ?? clearest;
         throw kind === "write" ? writes.outcome(last) : last;
       }

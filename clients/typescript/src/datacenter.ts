@@ -56,7 +56,7 @@ export class Nodes {
   /** Notes where a node is. Throws `UnknownDatacenter` if its cluster lacks the client's datacenter. */
   record(link: Link, reply: TopologyReply): void {
     if (this.isLocal(link)) return;
-    const own = reply.datacenter || "default";
+    const own = reply.datacenter;
     const datacenter = (this.#datacenter ??= own);
     if (!this.hasLocal) {
       const advertised = new Map(reply.others.map(({ name, clientAddresses }) => [name, clientAddresses]));

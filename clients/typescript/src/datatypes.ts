@@ -63,7 +63,7 @@ export class Counter extends Handle {
   /** Like `add`, and returns the total right after it. A retry's total may include later changes. */
   async addAndGet(amount: number | bigint = 1, options?: Omit<ApplyOptions, "query">): Promise<bigint> {
     const { answer } = await this.add(amount, { ...options, query: "" });
-    if (!answer) throw new ServerError("the amount was added, but a node of an earlier release returns no total");
+    if (!answer) throw new ServerError("the amount was added, but the reply has no total");
     // Only a retry can find that the counter has expired since.
     const result = answer.state === State.STATE_FOUND ? answer.result : undefined;
     return BigInt(this.parse<number | bigint>(result, 0, isInteger));

@@ -51,7 +51,7 @@ export class Entry {
     this.key = key;
     this.sortKey = sortKey;
     this.#store = store;
-    this.#isAtomic = reply.atomic || reply.revision.length > 0;
+    this.#isAtomic = reply.atomic;
     this.#reply = reply;
     const base = reply.acceptsBase ? this.values.at(0) : undefined;
     this.#base = base && Buffer.from(base);
@@ -106,11 +106,6 @@ export class Entry {
     return this.#reply.mergesAtWrite;
   }
 
-  /** @internal */
-  get acceptsReruns(): boolean {
-    return this.#reply.acceptsReruns;
-  }
-
   /** What a three-way plugin discarded, if it merged the value for this read. */
   get report(): wire.MergeReport | undefined {
     return this.#reply.resolution?.report;
@@ -157,7 +152,7 @@ export class Entry {
     return this.#afterPrevious(all, () => this.#put(copy, { ...all, context: this.context }));
   }
 
-  /** Like `put`, but fails with `Changed` if the key was written since. That is exact only in an atomic keyspace. */
+  /** Like `put`, but fails with `Changed` if the key was written since. It needs a majority of the primaries. */
   async putIfUnchanged(value: Bytes, options?: PutOptions): Promise<Written> {
     const all = this.#store.options(options);
     const write = this.#put(value, { ...all, ifUnchangedSince: this.context });
@@ -171,7 +166,7 @@ export class Entry {
     if (sending.earlier?.requestId) {
       write.put.requestId = sending.earlier.requestId;
       write.put.updateRun = wire.PutRequest_UpdateRun.UPDATE_RUN_RERUN;
-    } else if (this.acceptsReruns) {
+    } else if (this.mergesAtWrite) {
       write.put.updateRun = wire.PutRequest_UpdateRun.UPDATE_RUN_FIRST;
     }
     // A rerun that is refused must fail as such, so that the update can still resend the earlier put.
@@ -179,8 +174,9 @@ export class Entry {
   }
 
   /**
-   * Deletes the versions of this entry. Any other version stays, such as the result of a merged put; `siblings` in the
-   * result is then above 1. Fails with `ContextRequired` if the read returned no context.
+   * Deletes the versions of this entry. Any other version stays, and `siblings` in the result is then above 1. Fails
+   * with `Changed` if a document has been edited since it was read, and with `ContextRequired` if the read returned no
+   * context.
    */
   async delete(options?: WriteOptions): Promise<Written> {
     const all = this.#store.options(options);
@@ -220,7 +216,7 @@ export class Entry {
       siblings,
       context: fromText(saved.context),
       acceptsBase: saved.acceptsBase,
-      atomic: saved.atomic,
+      atomic: saved.atomic ?? saved.revision !== undefined,
       revision: fromText(saved.revision ?? "", "hex"),
     });
     return new Entry(store, toKey([fromText(saved.key), fromText(saved.sortKey)]), reply);

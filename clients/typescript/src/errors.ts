@@ -67,8 +67,8 @@ export class Uncertain extends MerganserError {
   }
 
   /**
-   * Sends the write again with the same id. If that fails, the write is still uncertain, except that an atomic keyspace
-   * may answer `Changed`: then no attempt took effect.
+   * Sends the write again with the same id. If that fails, the write is still uncertain, except that a conditional one
+   * may get `Changed`: then no attempt took effect.
    */
   async retry(options: CallOptions = {}): Promise<Written> {
     if (!this.#pending) throw this;

@@ -123,11 +123,6 @@ function fields(message: Uint8Array, wanted: number): Uint8Array[] {
   return found;
 }
 
-/** Returns whether a node failed internally or broke the protocol. It may then have applied a write. */
-export function isInternal(error: errors.MerganserError): boolean {
-  return error instanceof errors.ServerError && (error.problem?.code ?? INTERNAL) === INTERNAL;
-}
-
 /** Returns whether a get must be repeated with `GetStream`. */
 export function isReplyTooLarge(error: unknown): boolean {
   return error instanceof errors.TooLarge && error.problem?.tooLarge?.what === "reply";

@@ -39,7 +39,7 @@ export class Gateway {
         throw new InvalidArgument(`the option \`${name}\` must be a keyspace, as \`Client.keyspace\` returns it`);
       }
     }
-    // Fallback replicas hold nothing, so a sloppy read could show a stored document as empty.
+    // A sloppy read may reach only a primary that has missed the document, and show it as empty.
     this.documents = options.documents.with({ strict: options.documents.options({}).strict ?? true });
     this.relay = options.relay;
     this.#onError = options.onError ?? log;

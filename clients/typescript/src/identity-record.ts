@@ -18,8 +18,6 @@ export interface IdentityRecord {
   anchor?: number;
   /** Marks of the copies that may lack the live marks. They prove nothing, because the key may never get them. */
   authors: Mark[];
-  /** Set by release 0.1.4, which stored no anchor, if the first content had no known author. */
-  hasTemplate?: boolean;
 }
 
 export const NO_RECORD: IdentityRecord = { generation: 0, live: [], context: "", deleted: [], authors: [] };
@@ -32,7 +30,6 @@ export function merge(records: IdentityRecord[]): IdentityRecord {
     merged.live = live.slice(0, LIVE_MARKS_MAX);
     addAuthors(merged, [...record.authors, ...live.slice(LIVE_MARKS_MAX)]);
     addDeleted(merged, record.deleted, []);
-    if (record.hasTemplate) merged.hasTemplate = true;
     if (record.generation < merged.generation) continue;
     merged.generation = record.generation;
     merged.context = record.context;

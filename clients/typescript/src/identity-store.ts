@@ -23,8 +23,8 @@ const WRITE_MS = 4000;
 /** How long an open room reads only the summary after a failed scan. A first save would otherwise wait for several. */
 const SCAN_PAUSE_MS = 10_000;
 /**
- * The sort key of a copy of the latest record. Earlier builds know only this entry. Unlike a scan, a get of it needs no
- * primaries. It also serves a scan that sees a write's deletes but not its new entry.
+ * The sort key of a copy of the latest record. Unlike a scan, a get of it needs only one primary. It also serves a scan
+ * that sees a write's deletes but not its new entry.
  */
 const SUMMARY = "";
 
@@ -112,7 +112,7 @@ export class IdentityStore {
     this.#known.set(sortKey, record);
   }
 
-  /** Replaces only a summary that was merged, because an earlier build keeps its record nowhere else. */
+  /** Replaces only a summary that was merged, because a reader that cannot scan would lose the other record. */
   async #summarize(record: IdentityRecord, merged: StoredRecord[]): Promise<boolean> {
     const entry = await this.#relay.get(this.#partition, { timeoutMs: READ_MS });
     if (entry.exists && !merged.some((stored) => isDeepStrictEqual(stored.record, recordOf(entry)))) return false;

@@ -73,7 +73,6 @@ export class Identity {
   #record = NO_RECORD;
   #foundContext: Uint8Array | undefined;
   #generation: number | undefined;
-  #hasTemplate = false;
   #retry: NodeJS.Timeout | undefined;
   /** The deleted marks that the room has refused from its start. Only its server can have brought them in. */
   #refused: number[] = [];
@@ -185,7 +184,6 @@ export class Identity {
     const listing = await this.#store.read(this.#generation !== undefined);
     const before = merge(listing.records.map(({ record }) => record));
     if (this.#generation === undefined) this.#record = before;
-    this.#hasTemplate ||= before.hasTemplate === true;
 
     // The room's own read also covers a document whose record is lost or not written yet.
     const isInDoubt = seen?.context?.length && !this.#isDeletedIn(before, seen.ids);
@@ -223,7 +221,7 @@ export class Identity {
     } else if (!isSame || isRenewal) {
       try {
         const isSummary = await this.#store.write(record, listing, merged);
-        // Earlier builds read only the summary, and cannot learn the authors from the key.
+        // A gateway that cannot scan reads only the summary, and cannot learn the authors from the key.
         if (first && listing.isComplete && !isSummary) this.#retryLater();
       } catch (error) {
         if (isTemporary(error) && mustWrite && !isDeleted) throw error;
@@ -303,7 +301,7 @@ export class Identity {
     if (known.length >= LIVE_MARKS_MAX) return known.slice(0, LIVE_MARKS_MAX);
     const marks = [...known];
     // Any one of these ids may be that of an unnoticed template, so they count only together.
-    if (known.length === 0 && ids.length > 0 && !this.#hasTemplate) marks.push(ids.slice(0, MARK_IDS_MAX));
+    if (known.length === 0 && ids.length > 0) marks.push(ids.slice(0, MARK_IDS_MAX));
     for (const id of ids) if (this.#source.isAuthor(id)) marks.push([id]);
     return distinct(marks).slice(0, LIVE_MARKS_MAX);
   }

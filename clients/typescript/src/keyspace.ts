@@ -66,13 +66,13 @@ export class Keyspace {
   }
 
   /**
-   * Returns a handle with a new session. A read through it reflects everything that was read or written through it,
-   * even with `read: "one"`, or fails with `Stale`. The session tracks the last 8,192 keys. After the keyspace is
-   * truncated or restored from a backup, one request fails with `InvalidContext`, and the session starts afresh.
+   * Returns a handle with a session of its own, whose reads also never go back. Any handle reads what its client has
+   * written. This one remembers the last 8,192 keys that were written or read through it, and also covers scans of a
+   * partition. A read fails with `Stale` if no reachable replica is up to date.
    */
   session(): Keyspace {
     const { cluster, name, defaults } = this.#store;
-    return new Keyspace(new Store(cluster, name, defaults, new Session()));
+    return new Keyspace(new Store(cluster, name, defaults, new Session(true)));
   }
 
   /** Reads a key. The entry of a missing key has no value, and can be written like any other. */
@@ -116,8 +116,7 @@ export class Keyspace {
    *
    * If the key is written in between, it is read again and `change` runs again. In a keyspace that merges at write,
    * that happens only if both changed the same part of the value; see `ifUnchanged`. The 100th time, the update fails
-   * with `Changed`. The check is exact in an atomic keyspace. Elsewhere, updates on both sides of a network partition
-   * can both succeed.
+   * with `Changed`. The check needs a majority of the key's primaries, and otherwise fails with `NotEnoughReplicas`.
    *
    * The value keeps its expiry and its content type, unless `options` or the handle sets them.
    */
@@ -152,7 +151,8 @@ export class Keyspace {
   async #patch(key: Key, patch: object | Bytes, format: Format, options?: option.PatchOptions): Promise<Written> {
     const store = this.#store;
     const all = store.options(options);
-    return store.write(requests.patch(store.target(toKey(key), all), patch, format, all), all);
+    const target = store.target(toKey(key), all);
+    return store.write(requests.patch(target, patch, format, all, store.session.known(store.name, target)), all);
   }
 
   /** Applies an operation to a replicated type, in its plugin's format. Retries count once. */

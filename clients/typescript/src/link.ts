@@ -234,10 +234,14 @@ export class Link {
     for (let isRenewed = false; ; isRenewed = true) {
       const { moment, at, heedsStoreBy, cancelsDuplicateOperations } =
         this.#freshClock() ?? (await this.readClock(attempt));
+      if (!heedsStoreBy) {
+        this.forgetClock();
+        throw new Unavailable(`${this.address}: the node is too old for this client; upgrade the cluster first`, false);
+      }
       const timeoutMs = nodeTimeoutMs(attempt);
       const runningMs = moment.runningMs + BigInt(Math.floor(performance.now() - at) + timeoutMs);
       const mayFailOver = !isRenewed && (kind !== "operation" || cancelsDuplicateOperations);
-      const storeBy = attempt.monitor?.storeBy(heedsStoreBy && mayFailOver);
+      const storeBy = attempt.monitor?.storeBy(mayFailOver);
       const storeByMs = storeBy === undefined ? 0n : moment.runningMs + BigInt(Math.floor(storeBy - at));
       try {
         return await send({ session: moment.session, runningMs, storeByMs }, timeoutMs);
@@ -252,7 +256,7 @@ export class Link {
 
   /** Returns whether the node has said that attempts of such a write at several nodes count once. */
   cancelsDuplicates(isOperation: boolean): boolean {
-    return this.#clock?.heedsStoreBy === true && (!isOperation || this.#clock.cancelsDuplicateOperations);
+    return this.#clock !== undefined && (!isOperation || this.#clock.cancelsDuplicateOperations);
   }
 
   forgetClock(): void {

@@ -142,8 +142,8 @@ export interface ApplyOptions extends WriteOptions {
   /** Makes an existing value, too, live for at least the TTL from now. */
   extendTtl?: boolean;
   /**
-   * Fails with `NotEnoughReplicas` unless R primaries can be read first. Otherwise the result has `missedReadQuorum`,
-   * and a removal may have left earlier additions of other clients.
+   * Fails with `NotEnoughReplicas` unless R primaries can be read first, as a removal without a context always does.
+   * Otherwise the result has `missedReadQuorum`, and its answer may lack earlier writes.
    */
   requireReadQuorum?: boolean;
   /**
@@ -170,7 +170,7 @@ export type KeyspaceOptions = ReadOptions & PutOptions & Pick<ApplyOptions, "ext
 export type DeleteBasis =
   /** Replaces the versions that the context covers, and leaves any others. In an atomic keyspace, it is a condition. */
   | { context: Uint8Array }
-  /** Like `context`, but fails with `Changed` if the key has other versions. That is exact only in an atomic keyspace. */
+  /** Like `context`, but fails with `Changed` if the key has other versions. It needs a majority of the primaries. */
   | { ifUnchangedSince: Uint8Array }
   /** Replaces nothing, except in `lww` and atomic keyspaces, where the latest write wins. */
   | { blind: true };

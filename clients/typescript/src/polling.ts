@@ -90,7 +90,7 @@ export class Poller {
     if (options.signal?.aborted) throw abortError(options.signal);
     if (item.reply) return item.reply;
     // Without the item's context, the get could miss a write that only the polled node has yet.
-    const get = { ...store.getRequest(item, options), atLeast: item.context.length > 0 ? [item.context] : [] };
+    const get = { ...store.getRequest(item, { ...options, atLeast: item.context }), session: undefined };
     return { ...(await store.getReply(get, store.cluster.begin(options))), acks: undefined };
   }
 }

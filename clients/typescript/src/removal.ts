@@ -12,7 +12,9 @@ const OPTIONAL_READ_MS = 2000;
 /** The key lacks a document. Any other `NotFound`, such as that of a keyspace, is no reason to discard a copy. */
 export class Removed extends NotFound {
   constructor() {
-    super("the document was deleted or has expired; to store a copy that the key lacks, pass the option `create`");
+    super(
+      "the document was deleted or has expired; to store a copy whose document the key lacks, pass the option `create`",
+    );
   }
 }
 
@@ -27,6 +29,8 @@ export interface KeyState extends Seen {
   unresolved: string | undefined;
   /** Whether the read counted a fallback replica, so that no primary may have these ids. */
   isSloppy?: boolean | undefined;
+  /** Whether it may be a backup from before the document had an anchor. */
+  predatesAnchor?: boolean;
 }
 
 /** A state that follows an earlier read. */
@@ -73,7 +77,7 @@ export async function readSince(read: Read, { ids, context }: Seen, fallback: Fa
 /** Decides for a keyspace that may have been truncated, created again or restored since it had these ids. */
 async function readReplaced(read: Read, ids: number[]): Promise<LaterState> {
   // A backup may hold an older version, with only some of the ids.
-  const isGone = (state: KeyState): boolean => ids.length > 0 && !holdsAny(state.ids, ids);
+  const isGone = (state: KeyState): boolean => ids.length > 0 && !holdsAny(state.ids, ids) && !state.predatesAnchor;
   let state = await read();
   // The reader's own quorum may miss a live document, and rotating the signing key also invalidates contexts.
   if (isGone(state)) state = await read({ read: "quorum", strict: true });

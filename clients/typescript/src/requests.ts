@@ -2,17 +2,7 @@
 
 import { ContextRequired, InvalidArgument } from "./errors.js";
 import * as wire from "./generated/merganser/v1/kv.js";
-import {
-  type Bytes,
-  choice,
-  duration,
-  EMPTY,
-  type KeyParts,
-  orEmpty,
-  toValue,
-  UINT32_MAX,
-  wholeNumber,
-} from "./input.js";
+import { type Bytes, choice, duration, type KeyParts, orEmpty, toValue, UINT32_MAX, wholeNumber } from "./input.js";
 import { stringifyJson } from "./json.js";
 import type { ApplyOptions, PatchOptions, PutOptions, Quorum, WriteOptions } from "./options.js";
 
@@ -103,6 +93,7 @@ export function patch(
   given: object | Bytes,
   format: wire.PatchRequest_Format,
   options: PatchOptions,
+  session: wire.Session | undefined,
 ): Write {
   checkBasis(options);
   const { ifUnchangedSince, ttlMs, base } = options;
@@ -119,7 +110,8 @@ export function patch(
     ttlMs: ttlMs === undefined ? undefined : duration("ttlMs", ttlMs),
     write: quorum(options.write, options.strict),
   });
-  return { patch: request };
+  const hasContext = request.context.length > 0 || request.ifUnchangedSince.length > 0;
+  return { patch: hasContext ? request : { ...request, session } };
 }
 
 /** Returns a copy without the base if a node would ask for that, and otherwise `write` itself. */
@@ -193,13 +185,14 @@ export function isRerun(write: Write): boolean {
   return "put" in write && write.put.updateRun === wire.PutRequest_UpdateRun.UPDATE_RUN_RERUN;
 }
 
-/** Returns the context that a write replaces. The context of its reply covers it. */
-export function replacedBy(write: Write): Buffer {
-  if ("apply" in write || "patch" in write) return EMPTY;
+/** Returns the contexts of a write that the context of its reply covers. */
+export function replacedBy(write: Write): Buffer[] {
+  // A patch with a chosen id may repeat one that came before the writes of its session.
+  if ("patch" in write) return write.patch.mayBeRetry ? [] : (write.patch.session?.contexts ?? []);
   // The reply to a duplicate rerun covers only the earlier attempt.
-  if (isRerun(write)) return EMPTY;
+  if ("apply" in write || isRerun(write)) return [];
   const { context, ifUnchangedSince } = "put" in write ? write.put : write.delete;
-  return context.length > 0 ? context : ifUnchangedSince;
+  return [context.length > 0 ? context : ifUnchangedSince];
 }
 
 /**

@@ -18,7 +18,7 @@ interface WriteReply extends Omit<wire.WriteReply, "revision" | "missedReadQuoru
   revision?: Revision;
 }
 
-/** An acknowledged write. `context` is for the next write of the key, and `siblings` above 1 means that it raced. */
+/** An acknowledged write. `context` is for the next write of the key, and `siblings` counts its versions. */
 export type Written = WriteReply;
 
 /** Whether a write is a current version, was applied and replaced since, or is known to no replica that answered. */

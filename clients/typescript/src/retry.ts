@@ -1,22 +1,16 @@
 // Whether, where and when to retry a failed attempt, and what to report in the end. This module does no I/O.
 
 import { MerganserError, Unavailable, Uncertain } from "./errors.js";
-import { isInternal } from "./failures.js";
-import {
-  Problem_Effect,
-  Problem_Retry,
-  Uncertain_Cause,
-  type Unresolved,
-  Unresolved_Cause,
-} from "./generated/merganser/v1/kv.js";
+import { Problem_Effect, Problem_Retry, Uncertain_Cause, Unresolved_Cause } from "./generated/merganser/v1/kv.js";
 
 const PAUSE_MS = 20;
 const PAUSE_MAX_MS = 1000;
-/** The reasons by which nodes before release 0.1.4 report these causes. */
-const RELEASED_TIMEOUT_REASON = "no answer before the request's deadline";
-const RELEASED_PENDING_REASON = /not validated yet|no answer in time/;
 /** With less time left, the attempt that the plugin outlasted already had about all of it. */
 const SLOW_ATTEMPT_MIN_MS = 1000;
+/** The failures that will not pass within a request's timeout. Each node is tried only once. */
+const LASTING = new Set(["server", "disk_full", "clock_skew", "stale", "unknown_seal"]);
+/** Of the failures that arise in this client, those that may pass. For all others, the node says so. */
+const RETRIED_WITHOUT_ADVICE = new Set(["unavailable", "uncertain", "server", "overloaded"]);
 
 /** The state of a request after an attempt has failed. */
 export interface RetryState {
@@ -52,58 +46,33 @@ function choose(
   error: MerganserError,
   pauseMs: number,
 ): Step | undefined {
+  const { code, problem } = error;
   const isFirstRound = attempts < nodes;
+  if (!isRetryable(error) || (LASTING.has(code) && !isFirstRound)) return undefined;
   const other = (afterMs: number): Step => ({ node: (node + 1) % nodes, afterMs });
-  const { problem } = error;
-  switch (error.code) {
+  if (problem?.retry === Problem_Retry.RETRY_SAME_NODE) {
     // The same node recognizes the request id, but may be cut off from its peers.
-    case "uncertain":
-      if (cancelsDuplicates && problem?.uncertain?.cause === Uncertain_Cause.CAUSE_UNACKNOWLEDGED) {
-        return other(pauseMs);
-      }
-      return error instanceof Uncertain && error.isForgotten ? undefined : { node, afterMs: pauseMs };
-    // Another node may be healthy, so do not back off until each has been tried.
-    case "unavailable":
-    case "late":
-    case "not_serving":
-      if (error instanceof Unavailable && problem?.retry === Problem_Retry.RETRY_SAME_NODE) {
-        return { node, afterMs: pauseMs };
-      }
-      return other(isFirstRound ? 0 : pauseMs);
-    // One node that reaches too few replicas may be partitioned. If a second one does too, they are down.
-    case "not_enough_replicas":
-      return other(isFirstRound && attempts === 1 ? 0 : pauseMs);
-    case "no_majority":
-      return other(pauseMs);
-    case "overloaded":
-    case "key_too_hot":
-      return other(Math.max(pauseMs, (problem?.overloaded ?? problem?.keyTooHot)?.retryAfterMs ?? 0));
-    // These belong to one node, and waiting does not help.
-    case "disk_full":
-    case "clock_skew":
-    case "stale":
-    case "unknown_seal":
-      return isFirstRound ? other(0) : undefined;
-    default:
-      return isInternal(error) && isFirstRound ? other(0) : undefined;
+    const moves = cancelsDuplicates && problem.uncertain?.cause === Uncertain_Cause.CAUSE_UNACKNOWLEDGED;
+    return moves ? other(pauseMs) : { node, afterMs: pauseMs };
   }
+  const shed = problem?.overloaded ?? problem?.keyTooHot;
+  if (shed) return other(Math.max(pauseMs, shed.retryAfterMs));
+  // One node that reaches too few replicas may be partitioned. If a second one does too, they are down.
+  const areReplicasDown = code === "no_majority" || (code === "not_enough_replicas" && attempts > 1);
+  // Another node may be healthy, so do not back off until each has been tried.
+  return other(isFirstRound && !areReplicasDown ? 0 : pauseMs);
 }
 
 /** Returns whether an attempt ran out of time while the plugin was at work. The next gets all the remaining time. */
 export function isPluginTimeout(error: MerganserError): boolean {
-  return causeOf(error.problem?.unresolved) === Unresolved_Cause.CAUSE_TIMED_OUT;
-}
-
-/** Returns why a plugin gave no result, from the detail of an error or from the resolution of a read. */
-export function causeOf(failure: Unresolved | undefined): Unresolved_Cause | undefined {
-  if (failure?.cause !== Unresolved_Cause.CAUSE_UNSPECIFIED) return failure?.cause;
-  if (failure.reason === RELEASED_TIMEOUT_REASON) return Unresolved_Cause.CAUSE_TIMED_OUT;
-  return RELEASED_PENDING_REASON.test(failure.reason) ? Unresolved_Cause.CAUSE_PENDING : undefined;
+  return error.problem?.unresolved?.cause === Unresolved_Cause.CAUSE_TIMED_OUT;
 }
 
 /** Returns whether another attempt may have a different result. */
 export function isRetryable(error: MerganserError): boolean {
-  return nextStep({ attempts: 1, attemptsMax: 2, node: 0, nodes: 2, remainingMs: Infinity }, error, 0) !== undefined;
+  if (isPluginTimeout(error)) return true;
+  const advice = error.problem?.retry;
+  return advice ? advice !== Problem_Retry.RETRY_NO : RETRIED_WITHOUT_ADVICE.has(error.code);
 }
 
 /** A key is unresolved, or at its limit of operands, while the nodes cannot run the plugin. */
@@ -115,7 +84,8 @@ export function isTemporary(error: unknown): error is MerganserError {
 /** Returns whether the attempt that failed with `error` may have changed something. */
 export function mayHaveApplied(error: MerganserError): boolean {
   if (error instanceof Unavailable) return error.sent;
-  return error.code === "uncertain" || isInternal(error) || error.problem?.effect === Problem_Effect.EFFECT_UNKNOWN;
+  const effect = error.problem?.effect;
+  return effect ? effect !== Problem_Effect.EFFECT_NONE : error.code === "uncertain" || error.code === "server";
 }
 
 /**

@@ -11,7 +11,8 @@ import { holds } from "./identity-record.js";
 import { Identity } from "./identity.js";
 import { Removed, type Seen } from "./removal.js";
 import { Relayed, RoomRelay } from "./room-relay.js";
-import { anchorUpdate, clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
+import { YjsAnchors } from "./yjs-anchors.js";
+import { clientsOf, clientsOfTemplates, readClients } from "./yjs-clients.js";
 import { isRefusal } from "./yjs-validate.js";
 import { type StoreAhead, YjsRemote } from "./yjs.js";
 
@@ -94,6 +95,7 @@ export class Room {
       create: true,
       isRelayed: (origin) => origin instanceof Relayed,
       isRemoved: (ids, context) => this.#identity.check({ ids, context }),
+      foundContext: () => this.#identity.foundContext,
       beforeApply: (ids, context) => this.#recordIfNew({ ids, context }),
       beforeFirstSave: (store) => this.#recordAnchor(store),
       onReplicated: (ids) => this.#identity.noteOnPrimaries(ids),
@@ -179,7 +181,9 @@ export class Room {
     // A watch skips states, so the room may have missed both the creation of a document and its delete.
     await this.#identity.check();
     if (this.#identity.hasDeletedCopy(this.#clients())) return true;
-    const update = anchorUpdate(this.#anchor);
+    const anchors = new YjsAnchors(this.#gateway.documents.name, this.#name);
+    // Any browser that creates the document may have applied a template.
+    const update = anchors.update(this.#anchor, this.#identity.foundContext === undefined);
     // With this origin it is no user's edit, for which Hocuspocus would keep the document open and run its store hooks.
     Y.applyUpdate(this.#awareness.doc, update, new Relayed("anchor"));
     const context = await store(update, this.#identity.foundContext);

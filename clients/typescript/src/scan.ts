@@ -134,19 +134,19 @@ export async function* paged<Reply extends { next: Buffer }>(
 
 function entryOf(store: Store, { key, sortKey, reply, problem }: wire.ScanItem): Entry {
   if (!reply) throw problem ? fromProblem(problem) : new ServerError("a scanned key has no value");
-  return store.entry({ key, sortKey, atLeast: [] }, reply);
+  return store.entry({ key, sortKey, atLeast: [], session: undefined }, reply);
 }
 
 /** Returns the keys in a page's range for which the session has seen something other than what the page shows. */
-function outdatedKeys({ session }: Store, partition: Buffer, page: wire.ScanReply): Map<string, KeyParts> {
-  if (!session) return new Map();
+function outdatedKeys({ name, session }: Store, partition: Buffer, page: wire.ScanReply): Map<string, KeyParts> {
+  if (!session.includesReads) return new Map();
   const shown = new Map(page.items.map((item) => [idOf(item), item.reply?.context]));
-  const outdated = session.keysOf(partition).filter((parts) => {
+  const outdated = session.keysOf(name, partition).filter((parts) => {
     const { sortKey } = parts;
     if (sortKey.compare(page.sortFrom) < 0 || (page.sortTo.length > 0 && sortKey.compare(page.sortTo) >= 0))
       return false;
     const context = shown.get(idOf(parts));
-    return !context || session.known(parts).some((known) => !known.equals(context));
+    return !context || session.known(name, parts)?.contexts.some((known) => !known.equals(context));
   });
   return new Map(outdated.map((parts) => [idOf(parts), parts]));
 }

@@ -7,7 +7,6 @@ import { checkResolved, fromProblem, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
-import { isDoubtful, ONE_PRIMARY } from "./missing.js";
 import { latest } from "./observed.js";
 import type {
   ApplyOptions,
@@ -31,12 +30,14 @@ import {
   type Write,
 } from "./requests.js";
 import { type Outcome, type PartialAnswer, type QueryResult, toWritten, type Written } from "./results.js";
-import { causeOf, mayHaveApplied } from "./retry.js";
+import { mayHaveApplied } from "./retry.js";
 import type { Placed } from "./routing.js";
-import { AT_LEAST_MAX, type Session } from "./session.js";
+import type { Session } from "./session.js";
 
 /** Identifies a write for a lookup. */
 export type WriteId = { requestId: Uint8Array } | { dot: wire.Dot };
+
+type Read = KeyParts & Pick<wire.GetRequest, "atLeast" | "session">;
 
 /** What a write knows beyond its message. */
 export interface Sending {
@@ -55,7 +56,7 @@ export class Store {
     readonly cluster: Cluster,
     readonly name: string,
     readonly defaults: KeyspaceOptions,
-    readonly session: Session | undefined,
+    readonly session: Session,
   ) {
     refuseRequestId("all writes of a handle", defaults);
   }
@@ -100,13 +101,14 @@ export class Store {
       sortKey: parts.sortKey,
       read: quorum(options.read, options.strict),
       want: options.siblings ? wire.Want.WANT_SIBLINGS : wire.Want.WANT_RESOLVED,
-      atLeast: this.#atLeast(parts, options),
+      atLeast: atLeastOf(options),
+      session: this.session.known(this.name, parts),
       timeoutMs: 0,
     };
   }
 
   async get(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<Entry> {
-    return this.entry(request, await this.#inSession(request, this.getReply(request, limits, failed)));
+    return this.entry(request, await this.getReply(request, limits, failed));
   }
 
   async getReply(request: wire.GetRequest, limits: Attempt, failed?: FailedAttempt): Promise<wire.GetReply> {
@@ -114,7 +116,7 @@ export class Store {
     let unmerged: wire.GetReply | undefined;
     const send = async (link: Link, attempt: Attempt): Promise<wire.GetReply> => {
       const reply = await link.get(request, attempt);
-      if (causeOf(reply.resolution) !== wire.Unresolved_Cause.CAUSE_TIMED_OUT) return reply;
+      if (reply.resolution?.cause !== wire.Unresolved_Cause.CAUSE_TIMED_OUT) return reply;
       unmerged = reply;
       throw fromProblem(wire.Problem.create({ unresolved: { cause: wire.Unresolved_Cause.CAUSE_TIMED_OUT } }));
     };
@@ -123,22 +125,15 @@ export class Store {
       const reply = await this.cluster.run({ kind: "read", limits, failed, target: request, bytes, send });
       const valueBytes = reply.siblings.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
       this.cluster.replySizes.record(this.name, valueBytes);
-      return await this.checkMissing(request, reply, limits);
+      return reply;
     } catch (error) {
       if (!unmerged || limits.signal?.aborted) throw error;
       return unmerged;
     }
   }
 
-  /** Returns `reply`, or that of a primary if only fallback replicas have said that the key is missing. */
-  async checkMissing(request: wire.GetRequest, reply: wire.GetReply, limits: Attempt): Promise<wire.GetReply> {
-    if (!isDoubtful(reply)) return reply;
-    const strict = { ...request, read: ONE_PRIMARY };
-    return (await this.cluster.askPrimary(request, limits, (link, attempt) => link.get(strict, attempt))) ?? reply;
-  }
-
   /** Makes an entry of the reply to a get, and records it in the session. */
-  entry(request: KeyParts & { atLeast: Buffer[] }, reply: wire.GetReply): Entry {
+  entry(request: Read, reply: wire.GetReply): Entry {
     const entry = this.checkedEntry(request, reply);
     this.#recordRead(request, reply);
     return entry;
@@ -165,7 +160,7 @@ export class Store {
     const { resolution } = reply;
     const unresolved = resolution?.kind === wire.Resolution_Kind.KIND_UNRESOLVED ? resolution.reason : undefined;
     const answer = { ...toQueryResult(reply), unresolved };
-    return causeOf(resolution) === wire.Unresolved_Cause.CAUSE_PENDING ? { ...answer, isPending: true } : answer;
+    return resolution?.cause === wire.Unresolved_Cause.CAUSE_PENDING ? { ...answer, isPending: true } : answer;
   }
 
   async #query(parts: KeyParts, path: Bytes, options: QueryOptions): Promise<wire.QueryReply> {
@@ -175,53 +170,33 @@ export class Store {
       path: toBuffer("the path", path),
       read: quorum(options.read, options.strict),
       context: EMPTY,
-      atLeast: this.#atLeast(parts, options),
+      atLeast: atLeastOf(options),
+      session: this.session.known(this.name, parts),
       timeoutMs: 0,
     };
-    const limits = this.cluster.begin(options);
     const bytes = (): number => this.cluster.replySizes.estimate(this.name);
-    let reply = await this.#inSession(request, this.read(wire.KvService.query, request, options, bytes));
+    const reply = await this.read(wire.KvService.query, request, options, bytes);
     this.cluster.replySizes.record(this.name, reply.result.length);
-    if (isDoubtful(reply)) {
-      const send = (link: Link, attempt: Attempt) =>
-        link.call(wire.KvService.query, { ...request, read: ONE_PRIMARY, timeoutMs: nodeTimeoutMs(attempt) }, attempt);
-      reply = (await this.cluster.askPrimary(request, limits, send)) ?? reply;
-    }
     this.#recordRead(request, reply);
     return reply;
   }
 
-  #atLeast(parts: KeyParts, { atLeast }: QueryOptions): Buffer[] {
-    const known = this.session?.known(parts) ?? [];
-    return atLeast?.length ? [...known, toBuffer("atLeast", atLeast)].slice(-AT_LEAST_MAX) : known;
-  }
-
-  /** Tells the session if a read fails. */
-  #inSession<Reply>(request: KeyParts & { atLeast: Buffer[] }, reply: Promise<Reply>): Promise<Reply> {
-    const { session } = this;
-    if (!session) return reply;
-    return reply.catch((error: unknown) => {
-      session.recordFailure(request, request.atLeast, error);
-      throw error;
-    });
-  }
-
-  #recordRead(request: KeyParts & { atLeast: Buffer[] }, reply: { context: Buffer; heedsAtLeast: boolean }): void {
+  #recordRead(request: Read, reply: { context: Buffer; heedsAtLeast: boolean }): void {
     if (request.atLeast.length > 0 && !reply.heedsAtLeast) {
-      throw new ServerError("the node runs an earlier release that does not support sessions");
+      throw new ServerError("the node is too old for this client; upgrade the cluster first");
     }
-    this.session?.record(request, request.atLeast, reply.context);
+    this.session.recordRead(this.name, request, request.session, reply.context);
   }
 
   async write(write: Write, options: CallOptions, sending: Sending = {}): Promise<Written> {
     const { earlier, failed, onWritten } = sending;
     let { firstSent } = sending;
     let isUncertain = earlier !== undefined || (failed !== undefined && mayHaveApplied(failed.error));
-    const call = (message: Write, link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> =>
+    const call = (message: Write, link: Link, attempt: Attempt): Promise<wire.WriteReply> =>
       link.write(attempt, "apply" in write ? "operation" : "other", (until, timeoutMs) => {
         firstSent ??= performance.now();
-        // A key remembers a limited number of marked operations, so only one that may have been applied is marked.
-        const isMarked = isUncertain || isRerun(write) || (isRetry && !("apply" in write));
+        // A busy key may have to answer a marked retry with `Uncertain`, so a refused attempt does not count.
+        const isMarked = isUncertain || isRerun(write);
         const ago = isMarked ? BigInt(Math.max(1, Math.floor(performance.now() - firstSent))) : 0n;
         const item = timed(message, until, timeoutMs, ago);
         if ("put" in item) return link.call(wire.KvService.put, item.put, attempt);
@@ -229,11 +204,11 @@ export class Store {
         if ("patch" in item) return link.call(wire.KvService.patch, item.patch, attempt);
         return link.call(wire.KvService.apply, item.apply, attempt);
       });
-    const send = async (link: Link, attempt: Attempt, isRetry: boolean): Promise<wire.WriteReply> => {
+    const send = async (link: Link, attempt: Attempt): Promise<wire.WriteReply> => {
       // The node usually has the base, so it is withheld until the node asks for it.
       for (let message = withoutBase(write); ; message = write) {
         try {
-          return await call(message, link, attempt, isRetry);
+          return await call(message, link, attempt);
         } catch (error) {
           if (error instanceof BaseNeeded && message !== write) continue;
           isUncertain ||= mayHaveApplied(typed(error));
@@ -257,7 +232,6 @@ export class Store {
       onWritten?.(written);
       return written;
     } catch (error) {
-      this.session?.recordFailure(targetOf(write), [replacedBy(write)], error);
       if (!(error instanceof Uncertain)) throw error;
       const pending = this.#pending(write, { firstSent, onWritten });
       throw new Uncertain(error.message, { problem: error.problem, cause: error.cause, pending });
@@ -266,7 +240,7 @@ export class Store {
 
   recordWrite(write: Write, reply: wire.WriteReply): Written {
     if ("apply" in write && reply.dot) this.cluster.observed.record(this.name, write.apply, reply.dot);
-    this.session?.record(targetOf(write), [replacedBy(write)], reply.context);
+    this.session.recordWrite(this.name, targetOf(write), replacedBy(write), reply);
     return toWritten(reply);
   }
 
@@ -290,6 +264,10 @@ export class Store {
     if (effect === wire.OutcomeReply_Effect.EFFECT_LIVE) return "live";
     return effect === wire.OutcomeReply_Effect.EFFECT_REPLACED ? "replaced" : "unknown";
   }
+}
+
+function atLeastOf({ atLeast }: QueryOptions): Buffer[] {
+  return atLeast?.length ? [toBuffer("atLeast", atLeast)] : [];
 }
 
 function toQueryResult({ state, result, context, acks }: wire.QueryReply): QueryResult {

@@ -47,7 +47,7 @@ export async function update(
         } catch (error) {
           if (error instanceof Uncertain) {
             const isRerun = earlier !== undefined;
-            const mayRerun = error.cause instanceof Changed && (isRerun || entry.acceptsReruns) && round.edit !== null;
+            const mayRerun = error.cause instanceof Changed && (isRerun || entry.mergesAtWrite) && round.edit !== null;
             earlier = mayRerun ? { error, entry, options } : undefined;
             if (!earlier) throw error;
             firstSent ??= sent;
@@ -123,11 +123,9 @@ function keepMetadata(entry: Entry, options: PutOptions, defaultContentType: str
   if (options.ttlMs !== undefined || options.renewTtl || versions.length === 0) return kept;
 
   let latest = 0n;
-  for (const { expiresAtMs } of versions) {
-    if (expiresAtMs === undefined) return kept;
+  for (const { expiresAtMs = 0n } of versions) {
     if (expiresAtMs === 0n) return { ...kept, ttlMs: 0 };
     if (expiresAtMs > latest) latest = expiresAtMs;
   }
-  // Nodes of earlier releases know only `ttlMs`, which depends on the client's clock.
-  return { ...kept, expiresAtMs: latest, ttlMs: Math.max(Number(latest) - Date.now(), 1) };
+  return { ...kept, expiresAtMs: latest };
 }

@@ -1,12 +1,12 @@
 // Which clients have edited a Yjs document.
 
-import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as Y from "yjs";
 import { InvalidArgument } from "./errors.js";
 import type { Key } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
 import type { QueryOptions } from "./options.js";
 import type { KeyState } from "./removal.js";
+import type { StateVector } from "./yjs-anchors.js";
 
 export function clientsOf(stateVector: Uint8Array): number[] {
   return [...Y.decodeStateVector(stateVector).keys()];
@@ -23,16 +23,12 @@ export function clientsOfTemplates(templates: readonly Uint8Array[]): Set<number
   }
 }
 
-/** Returns an update that adds a client without content: one collected struct, and its entry in the delete set. */
-export function anchorUpdate(client: number): Uint8Array {
-  const [one, clock, collected] = [1, 0, 0];
-  const writer = new BinaryWriter();
-  for (const number of [one, one, client, clock, collected, one]) writer.uint32(number);
-  for (const number of [one, client, one, clock, one]) writer.uint32(number);
-  return writer.finish();
-}
-
-export async function readClients(keyspace: Keyspace, key: Key, options: QueryOptions): Promise<KeyState> {
+export async function readClients(
+  keyspace: Keyspace,
+  key: Key,
+  options: QueryOptions,
+): Promise<KeyState & { vector: StateVector }> {
   const { result, context, unresolved, acks } = await keyspace.queryPartial(key, "?state-vector", options);
-  return { ids: result ? clientsOf(result) : [], context, unresolved, isSloppy: acks?.sloppy };
+  const vector = result ? Y.decodeStateVector(result) : new Map<number, number>();
+  return { ids: [...vector.keys()], vector, context, unresolved, isSloppy: acks?.sloppy };
 }

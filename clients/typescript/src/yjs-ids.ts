@@ -89,6 +89,10 @@ export class IdSet implements Ids {
     return [...this.clients.keys()].filter((client) => this.has(client, 0));
   }
 
+  stateVector(): Map<number, number> {
+    return new Map(this.startedClients().map((client) => [client, this.nextClock(client)]));
+  }
+
   /** Returns a client's first clock that is not in the set, which is its entry in a state vector. */
   nextClock(client: number): number {
     return this.missing(client, 0, Infinity)[0].clock;

@@ -10,7 +10,6 @@ import * as wire from "./generated/merganser/v1/kv.js";
 import type { KeyParts } from "./input.js";
 import { Poller } from "./polling.js";
 import { quorum } from "./requests.js";
-import { causeOf } from "./retry.js";
 import type { Store } from "./store.js";
 import { IdSet } from "./yjs-ids.js";
 import { decode, type Decoded, structPart } from "./yjs-parts.js";
@@ -141,7 +140,7 @@ export class DocumentWatch {
       stored.bytes += value.length;
     }
     for (const update of updates) stored.add(update);
-    const isPending = causeOf(reply?.resolution) === wire.Unresolved_Cause.CAUSE_PENDING;
+    const isPending = reply?.resolution?.cause === wire.Unresolved_Cause.CAUSE_PENDING;
     const unresolved = entry?.unresolved;
     return { type: "state", stored, updates, isWhole: true, context: reply?.context, unresolved, isPending };
   }

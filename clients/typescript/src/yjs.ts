@@ -3,20 +3,23 @@
 // One loop watches the key and applies each change to the document. Another sends what the document has beyond the
 // latest state. There is no queue of edits: the document is the queue, so it may be offline for any time.
 
+import { randomInt } from "node:crypto";
 import * as Y from "yjs";
 import { abortError, wait } from "./abort.js";
+import { isSameDocument, predatesAnchor } from "./anchors.js";
 import { Closed, InvalidArgument, type MerganserError, Unavailable, Uncertain, Unresolved } from "./errors.js";
 import { type Key, timeout, toKey, wholeNumber } from "./input.js";
 import type { Keyspace } from "./keyspace.js";
 import type { QueryOptions } from "./options.js";
-import { isReadLost, readSince, Removed } from "./removal.js";
+import { isReadLost, type KeyState, readSince, Removed } from "./removal.js";
 import type { Written } from "./results.js";
 import { isTemporary } from "./retry.js";
+import { type StateVector, YjsAnchors } from "./yjs-anchors.js";
 import { readClients } from "./yjs-clients.js";
 import { History, keepsDeleted } from "./yjs-history.js";
 import { decode, encodeUpdate, OPERATION_BYTES_MAX, sizeOf } from "./yjs-parts.js";
 import { Capacity, growthOf, measure, updatesFor } from "./yjs-size.js";
-import { Authors, missingEdits, Stored } from "./yjs-updates.js";
+import { Authors, idsOf, missingEdits, Stored } from "./yjs-updates.js";
 import { isRefusal, validate } from "./yjs-validate.js";
 import { DocumentWatch, type State } from "./yjs-watch.js";
 
@@ -43,6 +46,12 @@ export type YjsStatus = "connecting" | "online" | "offline" | "closed";
  */
 export type StoreAhead = (update: Uint8Array, found: Uint8Array | undefined) => Promise<Uint8Array | undefined>;
 
+/** A state that the key had, and the context of the read or write that showed it. */
+interface Known {
+  vector: StateVector;
+  context: Uint8Array | undefined;
+}
+
 export interface YjsRemoteOptions {
   /**
    * Gets each error that retrying will not cure. If the cluster refused edits, they stay in the document, and are sent
@@ -55,7 +64,7 @@ export interface YjsRemoteOptions {
   /** How long edits are collected for one write. Default: 50. */
   batchMs?: number;
   /**
-   * Stores updates from elsewhere, such as a saved state or a template, although the key has nothing of the document.
+   * Stores updates from elsewhere, such as a saved state or a template, although the key does not have their document.
    * Without this option, they count as a copy of a deleted document. A later delete holds either way.
    */
   create?: boolean;
@@ -68,6 +77,8 @@ export interface YjsRemoteOptions {
   isRelayed?: (origin: unknown) => boolean;
   /** @internal Decides whether a key was removed that lacks one of the clients it had at the read with this context. */
   isRemoved?: (clients: number[], context: Uint8Array | undefined) => Promise<boolean>;
+  /** @internal The context of the read with which `isRemoved` has decided, if that read found the document. */
+  foundContext?: () => Uint8Array | undefined;
   /** @internal Runs before the document gets a state of the key, which has these clients. */
   beforeApply?: (clients: number[], context: Uint8Array | undefined) => Promise<void>;
   /** @internal Runs before the first write of edits, until it succeeds. The result is like that of `isRemoved`. */
@@ -93,6 +104,8 @@ export class YjsRemote {
   readonly #authors = new Authors();
   readonly #capacity: Capacity;
   readonly #history: History;
+  readonly #anchors: YjsAnchors;
+  readonly #anchor = randomInt(2 ** 32);
 
   #stored = new Stored();
   /** A write whose outcome is unknown. The watch may deliver it although only one replica has it. */
@@ -104,7 +117,9 @@ export class YjsRemote {
   /** The updates that waited for a dependency after the latest transaction. */
   #waiting: Uint8Array[];
   /** The clients whose edits the key had at the latest read, or else after the first write. */
-  #seen: { clients: number[]; context: Uint8Array | undefined; saveContext?: Uint8Array } | undefined;
+  #seen: (Known & { clients: number[]; saveContext?: Uint8Array }) | undefined;
+  /** The state after this remote had stored an anchor. The watch may lag, or skip every state that has it. */
+  #anchored: Known | undefined;
   #mayBeRemoved = false;
   #beforeFirstSave: YjsRemoteOptions["beforeFirstSave"];
   #isLoaded = false;
@@ -127,9 +142,8 @@ export class YjsRemote {
   #reportedStatus: YjsStatus = "connecting";
   #reportedUnresolved: string | undefined;
 
-  #resolveChanged = (): void => {};
   /** Resolves at the next change of the fields above. */
-  #changed = new Promise<void>((resolve) => (this.#resolveChanged = resolve));
+  #changed = Promise.withResolvers<void>();
 
   /**
    * `doc` may be empty, or hold edits from any time. Quorums and timeouts are those of `keyspace`. If that keeps deleted
@@ -148,7 +162,8 @@ export class YjsRemote {
     this.#keyspace = keyspace;
     this.#key = [parts.key, parts.sortKey];
     this.#options = { ...options };
-    this.#beforeFirstSave = options.beforeFirstSave;
+    this.#anchors = new YjsAnchors(keyspace.name, key);
+    this.#beforeFirstSave = options.beforeFirstSave ?? ((store) => this.#storeAnchor(store));
     this.#batchMs = wholeNumber("batchMs", options.batchMs ?? BATCH_MS, 0, BATCH_MS_MAX);
     this.#capacity = new Capacity(doc);
     this.#history = new History(doc);
@@ -297,7 +312,7 @@ export class YjsRemote {
         while (!signal.aborted) {
           const polled = await watch.poll();
           if (polled.type === "state" && polled.unresolved === undefined) {
-            await this.#closeIfRemoved((client) => polled.stored.structs.has(client, 0));
+            await this.#closeIfRemoved(polled.stored.structs.stateVector());
             if (!this.#end) await this.#options.beforeApply?.(polled.stored.structs.startedClients(), polled.context);
           }
           if (this.#end) return;
@@ -334,31 +349,49 @@ export class YjsRemote {
   }
 
   /** A removed key lacks earlier clients, even if it was written again. But so may a replica that lags. */
-  async #closeIfRemoved(hasClient: (client: number) => boolean): Promise<void> {
-    const { clients, context } = this.#seen ?? { clients: this.#copiedClients(), context: undefined };
-    // A copy may also have edits that were never stored.
-    this.#mayBeRemoved = this.#seen ? !clients.every(hasClient) : clients.length > 0 && !clients.some(hasClient);
-    if (!this.#mayBeRemoved) return;
-    this.#mayBeRemoved = await (this.#options.isRemoved?.(clients, context) ?? this.#isRemoved(clients, context));
+  async #closeIfRemoved(vector: StateVector): Promise<void> {
+    const lacked = this.#lacked(vector);
+    this.#mayBeRemoved = lacked !== undefined;
+    if (!lacked) return;
+    const clients = [...lacked.vector.keys()];
+    this.#mayBeRemoved = await (this.#options.isRemoved?.(clients, lacked.context) ?? this.#isRemoved(lacked));
     if (this.#mayBeRemoved) this.closeAsRemoved();
   }
 
-  async #isRemoved(ids: number[], context: Uint8Array | undefined): Promise<boolean> {
-    const { signal } = this.#stop;
-    const read = (options?: QueryOptions) => readClients(this.#keyspace, this.#key, { ...options, signal });
-    return (await readSince(read, { ids, context })).isGone;
+  /** Returns what a key with this state vector lacks, and would have if it held this document. */
+  #lacked(vector: StateVector): Known | undefined {
+    if (this.#seen) {
+      const known = [this.#seen, this.#anchored];
+      return known.find((state) => state && [...state.vector.keys()].some((client) => !vector.has(client)));
+    }
+    // A copy may also have edits that were never stored.
+    const copied = this.#copied();
+    const isMatch = copied.size === 0 || isSameDocument(this.#anchors.compare(copied, vector));
+    return isMatch ? undefined : { vector: copied, context: undefined };
   }
 
-  /** Returns the clients whose edits a deleted key may have had, unless the remote may store those anyway. */
-  #copiedClients(): number[] {
-    if (this.#options.create || this.#options.readOnly) return [];
-    const { doc } = this;
-    return [...doc.store.clients.keys()].filter((client) => client !== doc.clientID || storedDocs.has(doc));
+  async #isRemoved({ vector, context }: Known): Promise<boolean> {
+    const { signal } = this.#stop;
+    const read = async (options?: QueryOptions): Promise<KeyState> => {
+      const state = await readClients(this.#keyspace, this.#key, { ...options, signal });
+      const comparison = this.#anchors.compare(vector, state.vector);
+      // The clients that another document shares with this one are those of a template.
+      return isSameDocument(comparison) ? state : { ...state, ids: [], predatesAnchor: predatesAnchor(comparison) };
+    };
+    return (await readSince(read, { ids: [...vector.keys()], context })).isGone;
+  }
+
+  /** Returns the edits that a deleted key may have had, unless the remote may store those anyway. */
+  #copied(): StateVector {
+    if (this.#options.create || this.#options.readOnly) return new Map();
+    const vector = idsOf(this.doc).stateVector();
+    if (!storedDocs.has(this.doc)) vector.delete(this.doc.clientID);
+    return vector;
   }
 
   /** Whether a write could bring a deleted document back, because no read of the key can be its condition. */
   get #isUnmatchedCopy(): boolean {
-    return !this.#seen && this.#copiedClients().length > 0;
+    return !this.#seen && this.#copied().size > 0;
   }
 
   /** @internal Closes without saving, and reports `Removed`. */
@@ -369,23 +402,24 @@ export class YjsRemote {
     this.#finish(error);
   }
 
-  /** Reads the key, because the watch may lag. Returns the read's context, if it found the document. */
+  /** Reads the key, because the watch may lag. Returns the context on which to base a write, if there is one. */
   async #failIfRemoved(): Promise<Uint8Array | undefined> {
     if (!this.#seen && !this.#isUnmatchedCopy) return undefined;
-    const { ids, context } = await readClients(this.#keyspace, this.#key, { signal: this.#stop.signal });
-    const clients = new Set(ids);
-    await this.#closeIfRemoved((client) => clients.has(client));
+    const { vector, context } = await readClients(this.#keyspace, this.#key, { signal: this.#stop.signal });
+    await this.#closeIfRemoved(vector);
     if (this.#end) throw this.#end;
-    if (!this.#seen) this.#recordSeen(context, ids);
+    if (!this.#seen) this.#recordSeen(context, vector);
     // Saves may keep failing because of the earlier context, and a watch brings no new one while nothing is saved.
     // This read may lag and hold only a template, so the earlier one stays the evidence of a delete.
-    if (this.#seen?.clients.some((client) => clients.has(client))) this.#seen.saveContext = context;
-    return ids.length > 0 ? context : undefined;
+    if (this.#seen?.clients.some((client) => vector.has(client))) this.#seen.saveContext = context;
+    if (vector.size > 0) return context;
+    // This read has lagged, and a delete may still follow. Only `isRemoved` can know that a key was lost instead.
+    return this.#options.isRemoved ? this.#options.foundContext?.() : this.#seen?.context;
   }
 
-  #recordSeen(context: Uint8Array | undefined, clients = this.#stored.structs.startedClients()): void {
-    if (clients.length === 0) return;
-    this.#seen = { clients, context };
+  #recordSeen(context: Uint8Array | undefined, vector: StateVector = this.#stored.structs.stateVector()): void {
+    if (vector.size === 0) return;
+    this.#seen = { vector, clients: [...vector.keys()], context };
     storedDocs.add(this.doc);
   }
 
@@ -440,7 +474,7 @@ export class YjsRemote {
     let failures = 0;
     while (!this.#end) {
       if (!this.#isLoaded || !this.#isDue) {
-        await this.#changed;
+        await this.#changed.promise;
         continue;
       }
       await this.#until(() => this.#lastFlush > (this.#refusal?.number ?? this.#acknowledged), this.#batchMs);
@@ -501,6 +535,20 @@ export class YjsRemote {
   #hasMissingEdits(): boolean {
     const { structs, removals } = missingEdits(this.doc, this.#stored);
     return structs.length > 0 || removals.length > 0;
+  }
+
+  /** Gives the document an anchor, unless it has one. A copy gets it only once it is stored. */
+  async #storeAnchor(store: StoreAhead): Promise<boolean> {
+    const vector = idsOf(this.doc).stateVector();
+    if (this.#anchors.in(vector).length > 0) return false;
+    const isFromTemplate = !this.#seen && [...vector.keys()].some((client) => client !== this.doc.clientID);
+    const update = this.#anchors.update(this.#anchor, isFromTemplate);
+    const context = await store(update, undefined);
+    // A full document refuses it.
+    if (!context) return false;
+    this.#anchored = { vector: new Map([...(this.#seen?.vector ?? []), ...Y.parseUpdateMeta(update).to]), context };
+    this.#apply(update);
+    return false;
   }
 
   /** Writes an update without the document's other edits. */
@@ -609,14 +657,14 @@ export class YjsRemote {
   async #until(condition: () => boolean, ms: number, signal?: AbortSignal): Promise<void> {
     const deadline = performance.now() + ms;
     while (!condition() && !this.#end && !signal?.aborted && performance.now() < deadline) {
-      await wait(deadline - performance.now(), signal, this.#changed);
+      await wait(deadline - performance.now(), signal, this.#changed.promise);
     }
   }
 
   /** Wakes all that wait, and reports a new status. Callbacks run later, so that they cannot disturb the loops. */
   #notify(): void {
-    this.#resolveChanged();
-    this.#changed = new Promise((resolve) => (this.#resolveChanged = resolve));
+    this.#changed.resolve();
+    this.#changed = Promise.withResolvers();
     const { status } = this;
     if (status === this.#reportedStatus) return;
     this.#reportedStatus = status;

@@ -31,6 +31,8 @@ export class AutomergeNode {
   contextFailure: object | undefined;
   /** Whether the tombstone is gone, so that no read covers an earlier context. */
   isCollected = false;
+  /** Whether a query that need not cover an earlier context reaches an empty replica. */
+  lags = false;
   /** Whether the key is deleted just before the next save arrives. */
   isDeleteRacing = false;
   /** A quarantined put is acknowledged, and leaves the key unresolved. */
@@ -59,6 +61,7 @@ export class AutomergeNode {
           if (atLeast.length > 0 && this.#isEmpty && this.contextFailure) return this.contextFailure;
           if (atLeast.length > 0 && this.isCollected) return failure({ stale: {} });
           if (!this.isReadable) return this.#fail();
+          if (this.lags && atLeast.length === 0) return wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND });
           return { ...this.#query(String(path)), context: Buffer.from(this.doc ? "read" : ""), heedsAtLeast: true };
         },
         get: (request) => this.records.get(request),

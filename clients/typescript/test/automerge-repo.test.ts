@@ -273,6 +273,20 @@ for (const [removal, contextFailure] of [
   });
 }
 
+test("a save does not undo a delete that follows a lagging read", async (t) => {
+  const node = nodeWithDocument();
+  const { repo } = await (await serve(t, node)).connect();
+  const handle = await repo.find<Fields>(DOCUMENT);
+  const messages = messagesOf(handle);
+  await until(() => node.records.summary && acknowledged(handle).length > 0);
+  let saves = 0;
+  node.afterSave = () => saves++;
+  node.lags = node.isDeleteRacing = true;
+  set(handle, "milk");
+  await until(() => messages[0]?.merganser === "deleted" || saves > 0);
+  assert.deepEqual([node.isDeleteRacing, saves], [false, 0]);
+});
+
 for (const [cause, problem] of [
   ["a collected delete", { stale: {} }],
   ["a truncation", { invalidContext: {} }],
@@ -410,7 +424,7 @@ test("an anchor does not create a key again that its gateway has found", async (
   assert.equal(node.doc, undefined);
 });
 
-test("an anchor is not recorded as history, which an earlier release would take for a delete", async (t) => {
+test("history is recorded only once the key has it", async (t) => {
   const node = new AutomergeNode();
   let live: number[][] | undefined;
   node.records.afterPut = () => {
@@ -420,7 +434,6 @@ test("an anchor is not recorded as history, which an earlier release would take 
   const handle = (await (await serve(t, node)).connect()).repo.create<Fields>({ tea: 1 });
   await until(() => acknowledged(handle).includes("tea"));
   assert.deepEqual(live, [[1]]);
-  // Such a release recognizes a deleted document only by its history, which is recorded once the key has it.
   await until(() => String(node.records.summary).includes('"live":[[1],[0]]'));
 });
 

@@ -10,21 +10,18 @@ import {
   QueryReply,
   Resolution,
   Resolution_Kind,
-  Sibling,
   State,
   Unresolved_Cause,
 } from "../src/generated/merganser/v1/kv.js";
-import { DiskFull, InvalidArgument, InvalidValue, NotEnoughReplicas, NotFound, TooLarge } from "../src/index.js";
-import { answer, failure, found, scripted, written } from "./node.js";
+import { DiskFull, InvalidValue, NotEnoughReplicas, NotFound, TooLarge } from "../src/index.js";
+import { answer, failure, scripted, written } from "./node.js";
 
 type Doc = Automerge.Doc<Record<string, number | Uint8Array>>;
 
 const set = (doc: Doc, field: string, value: number | Uint8Array = 1): Doc =>
   Automerge.change(doc, (fields) => (fields[field] = value));
 
-const unresolved = (reason: string) => failure({ message: reason, unresolved: { reason } });
-
-async function start(t: TestContext, { isOldModule = false, attemptsMax = 10 } = {}) {
+async function start(t: TestContext, { isFirstModule = false, attemptsMax = 10 } = {}) {
   const node = {
     doc: Automerge.init() as Doc,
     isFull: false,
@@ -32,8 +29,10 @@ async function start(t: TestContext, { isOldModule = false, attemptsMax = 10 } =
     beforeWrite: undefined as (() => void) | undefined,
     /** Runs once, just after the next query for the status. */
     afterStatus: undefined as (() => void) | undefined,
-    /** Whether the key is absent and its tombstone is gone. */
+    /** Whether the tombstone of the document that earlier syncs read is gone. */
     isCollected: false,
+    /** Whether the keyspace was restored or truncated since those syncs. */
+    isRestored: false,
     isPrimaryDown: false,
     /** Returns whether to refuse a write for its size. */
     isTooLarge: (() => false) as (chunks: Buffer) => boolean,
@@ -41,8 +40,6 @@ async function start(t: TestContext, { isOldModule = false, attemptsMax = 10 } =
     /** Replies that the next queries get instead of their answers. */
     replies: [] as object[],
     repliesAfterPut: [] as object[],
-    aside: [] as object[],
-    sinceBytesMax: Infinity,
     writes: [] as string[],
     bytes: 0,
     requests: 0,
@@ -68,14 +65,15 @@ async function start(t: TestContext, { isOldModule = false, attemptsMax = 10 } =
         node.requests++;
         const reply = node.replies.shift();
         if (reply) return reply;
-        if (atLeast.length > 0 && node.isCollected) return failure({ stale: {} });
+        const hasEarlierContext = atLeast.length > 0 && String(path) === "?status";
+        if (hasEarlierContext && node.isCollected) return failure({ stale: {} });
+        if (hasEarlierContext && node.isRestored) return failure({ invalidContext: {} });
         if (read?.level === Quorum_Level.LEVEL_ALL && node.isPrimaryDown) return failure({ notEnoughReplicas: {} });
         const heads = Automerge.getHeads(node.doc);
         if (!exists()) return QueryReply.create({ state: State.STATE_NOT_FOUND, heedsAtLeast: true });
         if (String(path) === "?heads") return answer(JSON.stringify(heads));
-        if (String(path) === "?problems") return answer(JSON.stringify({ aside: node.aside }));
         if (String(path) === "?status") {
-          if (isOldModule) return failure({ invalidArgument: { field: "path" } });
+          if (isFirstModule) return failure({ invalidArgument: { field: "path" } });
           node.afterStatus?.();
           node.afterStatus = undefined;
           return { ...answer(JSON.stringify({ heads, fold: node.isFoldDue })), context: Buffer.from("read") };
@@ -84,11 +82,9 @@ async function start(t: TestContext, { isOldModule = false, attemptsMax = 10 } =
           Automerge.hasHeads(node.doc, [head]),
         );
         const changes = Automerge.saveSince(node.doc, known);
-        if (changes.length > node.sinceBytesMax) return failure({ invalidArgument: {} });
         node.bytes += changes.length;
         return answer(changes);
       },
-      get: () => found(["state"], { siblings: [Sibling.create({ value: Buffer.from(Automerge.save(node.doc)) })] }),
       apply: ({ op, unlessRemoved }) => store(String(op) === "fold" ? "fold" : "apply", op, 64 << 10, unlessRemoved),
       put({ value, unlessRemoved }) {
         node.replies = node.repliesAfterPut;
@@ -97,7 +93,8 @@ async function start(t: TestContext, { isOldModule = false, attemptsMax = 10 } =
     },
     { attemptsMax },
   );
-  const remote = (options?: AutomergeRemoteOptions) => new AutomergeRemote(db.keyspace("notes"), "ada", options);
+  const remote = (options?: AutomergeRemoteOptions, key = "ada") =>
+    new AutomergeRemote(db.keyspace("notes"), key, options);
   return { node, remote, one: remote(), other: remote() };
 }
 
@@ -131,6 +128,7 @@ test("a document stays usable after a failed sync, and stores again what a backu
   node.isFull = false;
   doc = await one.sync(set(doc, "eggs"));
   node.doc = Automerge.load(backup);
+  node.isRestored = true;
   await one.sync(doc);
   assert.deepEqual({ ...node.doc }, { eggs: 1, milk: 1, tea: 1 });
 });
@@ -162,6 +160,87 @@ for (const removal of ["a delete", "a collected delete", "a new document under t
   });
 }
 
+const TEMPLATE = Automerge.save(set(Automerge.init(), "template"));
+
+for (const creation of ["a remote", "a put"]) {
+  for (const [removal, fields] of Object.entries({
+    "a delete": {},
+    "a collected delete": { isCollected: true },
+    "a truncation": { isRestored: true },
+  })) {
+    const name = `${creation} creates from its template after ${removal}`;
+    test(`a copy is not merged into a document that ${name}`, async (t) => {
+      const { node, remote } = await start(t);
+      const create = async (field: string): Promise<[AutomergeRemote, Doc]> => {
+        node.doc = creation === "a put" ? Automerge.load(TEMPLATE) : Automerge.init();
+        const creator = remote({ create: creation === "a remote" });
+        return [creator, await creator.sync(set(Automerge.load(TEMPLATE), field))];
+      };
+      const [creator, doc] = await create("old");
+      const saved = Automerge.save(doc);
+      await create("new");
+      Object.assign(node, fields);
+      for (const method of ["sync", "pull"] as const) {
+        await assert.rejects(creator[method](doc), NotFound);
+        await assert.rejects(remote()[method](Automerge.load(saved)), NotFound);
+      }
+      assert.deepEqual({ ...node.doc }, { template: 1, new: 1 });
+
+      node.doc = Automerge.load(TEMPLATE);
+      await assert.rejects(remote().sync(Automerge.load(saved)), NotFound);
+      if (creation === "a remote" || !node.isRestored) await assert.rejects(creator.sync(doc), NotFound);
+    });
+  }
+}
+
+test("a saved state is a copy even under the actor that wrote it", async (t) => {
+  const { node, one, other } = await start(t);
+  const doc = await one.sync(set(Automerge.init(), "old"));
+  node.doc = Automerge.init();
+  await assert.rejects(other.sync(Automerge.load(Automerge.save(doc), Automerge.getActorId(doc))), NotFound);
+});
+
+test("a copy without an anchor syncs with its own document only", async (t) => {
+  const { node, remote } = await start(t);
+  node.doc = set(Automerge.load(TEMPLATE), "old");
+  const saved = Automerge.save(node.doc);
+  for (const field of ["phone", "laptop"]) {
+    await remote().sync(Automerge.load(Automerge.save(set(Automerge.load(saved), field))));
+  }
+  assert.deepEqual({ ...node.doc }, { template: 1, old: 1, phone: 1, laptop: 1 });
+
+  node.doc = Automerge.init();
+  await remote({ create: true }).sync(set(Automerge.load(TEMPLATE), "new"));
+  await assert.rejects(remote().sync(Automerge.load(saved)), NotFound);
+  // The template alone is no copy, also for a program that never loads the anchor.
+  const joiner = remote();
+  let doc: Doc = Automerge.load(TEMPLATE);
+  for (const field of ["first", "second"]) await joiner.exchange((doc = set(doc, field)));
+  assert.deepEqual({ ...node.doc }, { template: 1, new: 1, first: 1, second: 1 });
+});
+
+test("the anchor of another key is part of a template", async (t) => {
+  const { node, remote } = await start(t);
+  const template = Automerge.save(await remote({}, "template").sync(set(Automerge.init(), "template")));
+  const create = (field: string): Promise<Doc> => {
+    node.doc = Automerge.init();
+    return remote({ create: true }).sync(set(Automerge.load(template), field));
+  };
+  const old = await create("old");
+  await create("new");
+  await assert.rejects(remote().sync(old), NotFound);
+});
+
+test("only the first save adds an anchor, and a read adds none", async (t) => {
+  const { node, one, other } = await start(t);
+  node.doc = Automerge.load(TEMPLATE);
+  const doc = await one.sync(await one.sync(Automerge.init() as Doc));
+  assert.deepEqual(node.writes, []);
+  await one.sync(set(await one.sync(set(doc, "milk")), "tea"));
+  await other.sync(set(Automerge.load(TEMPLATE), "eggs"));
+  assert.equal(Automerge.getAllChanges(node.doc).length, 5);
+});
+
 test("a sync that is under way does not undo a delete", async (t) => {
   for (const value of [1, randomBytes(100_000)]) {
     const { node, one } = await start(t);
@@ -176,10 +255,11 @@ test("a replica that lacks the key proves no delete", async (t) => {
   const { node, one } = await start(t, { attemptsMax: 1 });
   const doc = set(await one.sync(set(Automerge.init(), "milk")), "tea");
   const missing = QueryReply.create({ state: State.STATE_NOT_FOUND });
-  node.replies = [missing, missing];
+  const stale = failure({ stale: {} });
+  node.replies = [missing, stale, missing];
   node.isPrimaryDown = true;
   await assert.rejects(one.sync(doc), NotEnoughReplicas);
-  node.replies = [missing, missing];
+  node.replies = [missing, stale, missing];
   node.isPrimaryDown = false;
   await one.sync(doc);
   assert.deepEqual({ ...node.doc }, { milk: 1, tea: 1 });
@@ -214,6 +294,19 @@ for (const method of ["sync", "pull"] as const) {
   });
 }
 
+test("a document that is changed during a sync keeps its options", async (t) => {
+  const { node, one } = await start(t);
+  node.doc = set(node.doc, "tea");
+  const patched: unknown[] = [];
+  const patchCallback = (patches: Automerge.Patch[]) => patched.push(...patches.map(({ path }) => path[0]));
+  const first = set(Automerge.init({ freeze: true, patchCallback }), "milk");
+  const sync = one.sync(first);
+  set(first, "eggs");
+  const doc = set(await sync, "jam");
+  assert.deepEqual(patched, ["milk", "eggs", "tea", "jam"]);
+  assert.ok(Object.isFrozen(doc));
+});
+
 test("changes that wait for a dependency are stored once", async (t) => {
   const [first, second, third] = Automerge.getAllChanges(set(set(set(Automerge.init(), "a"), "b"), "c"));
   for (const early of [[third], [first, third]]) {
@@ -242,17 +335,17 @@ test("changes that do not depend on a refused one are stored", async (t) => {
   }
 });
 
-for (const isOldModule of [false, true]) {
-  test(`offline edits of any size reach the ${isOldModule ? "old" : "current"} module`, async (t) => {
-    const { node, one } = await start(t, { isOldModule });
+for (const isFirstModule of [false, true]) {
+  test(`offline edits of any size reach the ${isFirstModule ? "first" : "current"} module`, async (t) => {
+    const { node, one } = await start(t, { isFirstModule });
     let doc = await one.sync(set(Automerge.init(), "milk"));
-    const fold = isOldModule ? [] : ["fold"];
+    const fold = isFirstModule ? [] : ["fold"];
     for (const [count, value, writes] of [
       [700, () => randomBytes(8), ["apply", "apply"]],
       [1, () => Buffer.alloc(300_000), ["apply"]],
       [1, () => Buffer.alloc(2_000_000), ["apply", ...fold]],
       [1, () => randomBytes(100_000), ["put"]],
-      [12, () => randomBytes(50_000), isOldModule ? Array<string>(12).fill("apply") : ["put", "fold"]],
+      [12, () => randomBytes(50_000), isFirstModule ? Array<string>(12).fill("apply") : ["put", "fold"]],
       // The document no longer fits in a put.
       [12, () => randomBytes(50_000), Array<string>(12).fill("apply")],
     ] as const) {
@@ -264,22 +357,12 @@ for (const isOldModule of [false, true]) {
   });
 }
 
-test("a new device gets the state of an old module, unless a change is quarantined", async (t) => {
-  const { node, one, other } = await start(t, { isOldModule: true });
-  node.doc = set(node.doc, "tea");
-  node.sinceBytesMax = 0;
-  assert.deepEqual({ ...(await one.sync(Automerge.init())) }, { tea: 1 });
-  node.aside = [{}];
-  await assert.rejects(other.sync(Automerge.init()), InvalidArgument);
-});
-
 test("a sync outlasts a slow plugin, and folds when asked", async (t) => {
   const { node, one } = await start(t);
   node.doc = set(node.doc, "tea");
   node.isFoldDue = true;
   node.replies = [
-    unresolved("no answer before the request's deadline"),
-    unresolved("a:1 (not validated yet)"),
+    failure({ unresolved: { cause: Unresolved_Cause.CAUSE_TIMED_OUT } }),
     failure({ unresolved: { cause: Unresolved_Cause.CAUSE_PENDING } }),
   ];
   assert.deepEqual({ ...(await one.sync(Automerge.init())) }, { tea: 1 });
@@ -290,9 +373,9 @@ test("a sync outlasts a slow plugin, and folds when asked", async (t) => {
 
 test("a sync fails if its put is quarantined later", async (t) => {
   const { node, one } = await start(t);
-  node.repliesAfterPut = ["a:1 (not validated yet)", "a:1 (quarantined: too-large)"].map((reason) => ({
+  node.repliesAfterPut = [Unresolved_Cause.CAUSE_PENDING, Unresolved_Cause.CAUSE_FAILED].map((cause) => ({
     ...answer("[]"),
-    resolution: Resolution.create({ kind: Resolution_Kind.KIND_UNRESOLVED, reason }),
+    resolution: Resolution.create({ kind: Resolution_Kind.KIND_UNRESOLVED, reason: "a:1", cause }),
   }));
   await assert.rejects(one.sync(set(Automerge.init(), "photo", randomBytes(100_000))), InvalidValue);
   assert.deepEqual(node.replies, []);

@@ -134,7 +134,9 @@ test("a scan in a session includes a write that the page lacks", async (t) => {
   const db = await scripted(t, {
     put: written,
     scan: () => wire.ScanReply.create({ items: [item("1"), item("3")] }),
-    batchGet: ({ items }) => ({ items: items.map(({ atLeast }) => ({ reply: found([`after ${atLeast.join()}`]) })) }),
+    batchGet: ({ items }) => ({
+      items: items.map(({ session }) => ({ reply: found([`after ${String(session?.contexts)}`]) })),
+    }),
   });
   const carts = db.keyspace("carts").session();
   await carts.put(["ada", "2"], "new", { blind: true });
@@ -279,4 +281,16 @@ test("a scan warns once of a partition that looks like a prefix", async (t) => {
     for await (const entry of db.keyspace("config").scan(partition)) assert.fail(String(entry.key));
     assert.equal(warn.mock.callCount(), partition === "/cfg" ? 0 : 1);
   }
+});
+
+test("an unconfirmed drop is uncertain, and is not repeated", async (t) => {
+  let drops = 0;
+  const uncertain = { change: "7", cause: wire.Uncertain_Cause.CAUSE_UNACKNOWLEDGED };
+  const drop = () => {
+    drops++;
+    return failure({ uncertain, effect: wire.Problem_Effect.EFFECT_UNKNOWN });
+  };
+  const db = await scripted(t, { drop });
+  await assert.rejects(db.dropKeyspace("carts", { keepMs: 0 }), { code: "uncertain" });
+  assert.equal(drops, 1);
 });

@@ -36,10 +36,8 @@ async function gateway(
   return { server, open, stop: () => server.destroy() };
 }
 
-const skip = parseInt(process.versions.node) < 22 && "Hocuspocus needs Node.js 22";
-
 // The tests mostly wait for paced saves. If all started at once, a join's read could miss its two seconds.
-describe("Hocuspocus", { skip, concurrency: 4 }, () => {
+describe("Hocuspocus", { concurrency: 4 }, () => {
   test("only stored edits are acknowledged", async (t) => {
     const node = new RoomNode();
     const { provider, text } = (await gateway(t, node)).open();

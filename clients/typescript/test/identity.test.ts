@@ -12,7 +12,7 @@ import { RoomNode, until } from "./room-node.js";
 
 const [TEMPLATE, ADA, BEN, EVE, ANCHOR] = [0, 1, 2, 3, 4];
 const context = Buffer.from("read");
-const STALE = new Stale("collected");
+const STALE = new Stale("collected", failure({ stale: {} }));
 const REPLACED = new InvalidContext("another keyspace");
 
 class Key {
@@ -300,7 +300,7 @@ test("a record outlasts an unresolved read that lacks its marks", async (t) => {
   assert.ok((await open()).isDeletedCopy([BEN]));
 });
 
-test("the single entry of an earlier build is read", async (t) => {
+test("a summary without other entries is read", async (t) => {
   const { node, open } = await start(t, []);
   const marks = { live: [[ANCHOR]], deleted: [[BEN]], anchor: ANCHOR, authors: [[ADA]] };
   const record = { ...marks, generation: 1, context: context.toString("base64") };
@@ -309,8 +309,8 @@ test("the single entry of an earlier build is read", async (t) => {
   assert.deepEqual([later.isDeletedCopy([ADA]), later.isDeletedCopy([BEN]), later.generation], [true, true, 2]);
 });
 
-/** Lets an earlier build write its record just after the next put. Returns that entry. */
-function raceEarlierBuild({ records }: RoomNode, authors: number[][]): Buffer {
+/** Lets another gateway write the summary just after the next put. Returns that entry. */
+function raceSummary({ records }: RoomNode, authors: number[][]): Buffer {
   const marks = { live: [[ANCHOR]], deleted: [], anchor: ANCHOR, authors };
   const entry = Buffer.from(JSON.stringify({ ...marks, generation: 0, context: context.toString("base64") }));
   records.afterPut = () => {
@@ -320,33 +320,22 @@ function raceEarlierBuild({ records }: RoomNode, authors: number[][]): Buffer {
   return entry;
 }
 
-test("a concurrent record of an earlier build is kept", async (t) => {
+test("a concurrent summary is kept", async (t) => {
   const { node, key, open, room } = await start(t, []);
   key.ids = [ANCHOR];
-  raceEarlierBuild(node, [[ADA]]);
+  raceSummary(node, [[ADA]]);
   await room.recordIfNew({ ids: [ANCHOR], context });
   key.ids = [];
   assert.ok((await open()).isDeletedCopy([ADA]));
 });
 
-test("an earlier build gets the authors of both concurrent first saves", async (t) => {
+test("the summary gets the authors of both concurrent first saves", async (t) => {
   const { node, key, room } = await start(t, []);
   key.ids = [ANCHOR, ANCHOR + 1];
-  const earlier = raceEarlierBuild(node, [[ADA]]);
+  const earlier = raceSummary(node, [[ADA]]);
   await room.recordAnchor(ANCHOR + 1, context, [BEN]);
   await until(() => node.records.summary !== earlier);
   assert.ok(String(node.records.summary).includes(`"authors":[[${ADA}],[${BEN}]]`));
-});
-
-test("a template that an earlier release has noted is no mark", async (t) => {
-  const { node, key, open } = await start(t, []);
-  const record = { generation: 0, live: [], context: "", deleted: [], hasTemplate: true };
-  node.records.entries.set("", Buffer.from(JSON.stringify(record)));
-  key.ids = [TEMPLATE];
-  const room = await open();
-  key.ids = [];
-  assert.ok(await room.check({ ids: [TEMPLATE], context }));
-  assert.ok(!(await open()).isDeletedCopy([TEMPLATE]));
 });
 
 test("an anchor shows a delete although the template is stored again", async (t) => {

@@ -1,5 +1,6 @@
 // A scripted node. Each test supplies the methods that it needs.
 
+import { readFileSync } from "node:fs";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
@@ -13,6 +14,7 @@ const METHODS = {
   ...wire.KvService,
   create: KeyspacesService.create,
   describe: KeyspacesService.get,
+  drop: KeyspacesService.drop,
   undo: ConflictsService.undo,
 };
 
@@ -22,7 +24,7 @@ export type Script = { [Name in keyof Methods]?: (request: RequestOf<Name>) => o
 
 /** Starts a node and connects to it. A method that returns a `problem` fails with it. */
 export async function scripted(t: TestContext, script: Script, options?: ConnectOptions): Promise<Client> {
-  const now = () => ({ moment: { session: 1n, runningMs: 1000n, storeByMs: 0n } });
+  const now = () => ({ moment: { session: 1n, runningMs: 1000n, storeByMs: 0n }, heedsStoreBy: true });
   const server = new grpc.Server();
   for (const [name, answer] of Object.entries({ now, ...script })) {
     const method = METHODS[name as keyof Methods] as grpc.MethodDefinition<unknown, unknown>;
@@ -51,8 +53,15 @@ function statusOf(problem: wire.Problem): Partial<grpc.StatusObject> {
   return { code: problem.code, metadata };
 }
 
+const FAILURES = JSON.parse(readFileSync(new URL("../../../conformance/failures.json", import.meta.url), "utf8"));
+
+/** Returns a failure with the advice that a node gives for its kind of detail. */
 export function failure(problem: Parameters<typeof wire.Problem.create>[0]): { problem: wire.Problem } {
-  return { problem: wire.Problem.create({ code: grpc.status.ABORTED, ...problem }) };
+  const names = Object.keys(problem ?? {}).map((field) => field.replace(/[A-Z]/g, "_$&").toLowerCase());
+  const row = names.map((name) => FAILURES[name]).find(Boolean);
+  const effect = wire.Problem_Effect[`EFFECT_${row?.effect.toUpperCase()}` as keyof typeof wire.Problem_Effect];
+  const retry = wire.Problem_Retry[`RETRY_${row?.retry.toUpperCase()}` as keyof typeof wire.Problem_Retry];
+  return { problem: wire.Problem.create({ code: grpc.status.ABORTED, effect, retry, ...problem }) };
 }
 
 export function found(values: string[], fields: Partial<wire.GetReply> = {}): wire.GetReply {

@@ -34,7 +34,7 @@ async function start(t: TestContext, options: ConnectOptions = { pipelined: true
     });
   };
   const server = new grpc.Server();
-  const now = unary({ moment: { session: 1n, runningMs: 1000n, storeByMs: 0n } });
+  const now = unary({ moment: { session: 1n, runningMs: 1000n, storeByMs: 0n }, heedsStoreBy: true });
   server.addService(wire.KvService, { now, get: unary(found(["unary"])), put: unary(written("unary")), pipeline });
   const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", grpc.ServerCredentials.createInsecure());
   const address = `127.0.0.1:${port}`;

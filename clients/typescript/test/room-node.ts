@@ -34,6 +34,8 @@ export class RoomNode {
   isWatchBehind = false;
   /** Whether the tombstone is gone, so that no read covers an earlier context. */
   isCollected = false;
+  /** Whether a query that need not cover an earlier context reaches an empty replica. */
+  lags = false;
   /** Runs once, just before the next save arrives. */
   beforeSave: (() => void) | undefined;
   /** Runs once, just after the next save that leaves the document with text. */
@@ -88,8 +90,9 @@ export class RoomNode {
       watch: (request) => this.#watch(request),
       query: (request) => this.#failRead() ?? this.#query(request),
       apply: ({ op, context, unlessRemoved }) => {
-        this.beforeSave?.();
+        const { beforeSave } = this;
         this.beforeSave = undefined;
+        beforeSave?.();
         if (context.length > 0 && !context.equals(this.#context)) return this.refuseContext();
         if (unlessRemoved && !this.state) return CHANGED;
         if (unlessRemoved && this.refusals > 0) {
@@ -137,6 +140,7 @@ export class RoomNode {
   #query({ path, atLeast }: wire.QueryRequest): object {
     if (atLeast.some((context) => !context.equals(this.#context))) return INVALID_CONTEXT;
     if (atLeast.length > 0 && this.isCollected) return failure({ stale: {} });
+    if (atLeast.length === 0 && this.lags) return missing();
     const acks = wire.Acks.create({ sloppy: this.isSloppy });
     return this.state ? { ...answer(plugin.query(this.state, String(path))), context: this.#context, acks } : missing();
   }

@@ -17,9 +17,7 @@ async function increment(t: TestContext, reads: number[], reruns: object[]) {
   const replies = [failure({ uncertain: {} }), CHANGED, ...reruns];
   const db = await scripted(t, {
     get: () =>
-      reads.length === 0
-        ? REFUSED
-        : found([String(reads.shift())], { mergesAtWrite: true, acceptsBase: true, acceptsReruns: true }),
+      reads.length === 0 ? REFUSED : found([String(reads.shift())], { mergesAtWrite: true, acceptsBase: true }),
     put: (request) => replies[puts.push(request) - 1],
   });
   const document = db.keyspace("counts").document<number>("tea");

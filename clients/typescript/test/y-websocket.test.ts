@@ -11,7 +11,7 @@ import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 import { InvalidArgument } from "../src/errors.js";
 import { Durability } from "../src/generated/merganser/v1/keyspaces.js";
-import { InvalidContext_Reason } from "../src/generated/merganser/v1/kv.js";
+import { InvalidContext_Reason, Problem_Retry } from "../src/generated/merganser/v1/kv.js";
 import { Rooms } from "../src/room.js";
 import { YWebsocketAdapter, type YWebsocketConnectOptions } from "../src/y-websocket.js";
 import { failure } from "./node.js";
@@ -229,6 +229,22 @@ for (const [removal, remove] of Object.entries(REMOVALS)) {
   });
 }
 
+test("a save that is repeated does not undo a delete that follows a lagging read", async (t) => {
+  const node = nodeWithText("a");
+  const tab = (await gateway(t, node)).open();
+  await until(() => tab.provider.synced);
+  tab.text.insert(1, "b");
+  await until(() => node.text === "ab");
+  node.refusals = 1;
+  node.beforeSave = () => {
+    node.lags = true;
+    node.beforeSave = () => (node.state = undefined);
+  };
+  tab.text.insert(2, "c");
+  await until(() => tab.isRemoved() || node.text === "abc");
+  assert.equal(node.state, undefined);
+});
+
 test("an open document stays usable after a restore", async (t) => {
   const node = nodeWithText("a");
   const backup = node.state;
@@ -259,7 +275,11 @@ test("a failed save is repeated with a new context", async (t) => {
   const tab = (await gateway(t, node)).open();
   tab.text.insert(0, "a");
   await until(() => node.text === "a");
-  node.refuseContext = () => failure({ invalidContext: { reason: InvalidContext_Reason.REASON_UNKNOWN_SEAL } });
+  node.refuseContext = () =>
+    failure({
+      invalidContext: { reason: InvalidContext_Reason.REASON_UNKNOWN_SEAL },
+      retry: Problem_Retry.RETRY_OTHER_NODE,
+    });
   node.beforeSave = () => node.replace(node.state);
   tab.text.insert(1, "b");
   await until(() => node.text === "ab");

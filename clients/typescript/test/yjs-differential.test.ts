@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as Y from "yjs";
 import { load, rootsOf, seeded, session, shuffled, view } from "./yjs-edits.js";
-import { apply, compile, merge, query, Rejection } from "./yjs-plugin.js";
+import { apply, merge, query, Rejection } from "./yjs-plugin.js";
 
 const SEEDS = Number(process.env.MERGANSER_YJS_SEEDS ?? 15);
 const KEEP_DELETED = '{"keep_deleted":true}';
@@ -59,28 +59,6 @@ test("the queries agree with Yjs", () => {
     }
     Y.applyUpdate(behind, difference);
     assert.deepEqual(view(behind), view(expected), `seed ${seed}`);
-  }
-});
-
-test("results have the bytes of release 0.1.3, which decodes everything", () => {
-  const released = compile("0.1.3/yjs.wasm");
-  for (let seed = 0; seed < SEEDS; seed++) {
-    const random = seeded(seed);
-    const config = seed % 3 === 0 ? KEEP_DELETED : "";
-    const { updates, states } = session(random, 40);
-    let state: Uint8Array | undefined;
-    for (const update of seed % 4 === 0 ? shuffled(updates, random) : updates) {
-      // A state that a client has put is not canonical.
-      if (random(20) === 0) state = states[random(states.length)];
-      if (state) {
-        const clocks = new Map([...Y.parseUpdateMeta(state).to].map(([client, end]) => [client, random(end + 2)]));
-        const path = `?since=${Buffer.from(Y.encodeStateVector(clocks)).toString("hex")}`;
-        assert.deepEqual(query(state, path), query(state, path, released), `seed ${seed}`);
-      }
-      const expected = apply(state, update, config, released);
-      assert.deepEqual(apply(state, update, config), expected, `seed ${seed}`);
-      state = expected;
-    }
   }
 });
 

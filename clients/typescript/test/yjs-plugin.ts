@@ -74,7 +74,7 @@ export function apply(state: Uint8Array | undefined, update: Uint8Array, config 
   return call.run("operations@1.0.0#apply", call.record([...call.keyInfo(config), ...option, padding, ...operation]));
 }
 
-export function query(state: Uint8Array, path: string, module = MODULE): Buffer {
-  const call = new Call(module);
+export function query(state: Uint8Array, path: string): Buffer {
+  const call = new Call();
   return call.run("operations@1.0.0#query", ...call.keyInfo(""), ...call.list(state), ...call.list(Buffer.from(path)));
 }

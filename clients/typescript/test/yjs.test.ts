@@ -134,10 +134,10 @@ async function start(t: TestContext) {
     },
     { attemptsMax: 1 },
   );
-  const open = (options: Partial<YjsRemoteOptions> = {}, doc = new Y.Doc()) => {
+  const open = (options: Partial<YjsRemoteOptions> = {}, doc = new Y.Doc(), key = "ada") => {
     const reported: Error[] = [];
     const statuses: YjsStatus[] = [];
-    const remote = new YjsRemote(db.keyspace("notes"), "ada", doc, {
+    const remote = new YjsRemote(db.keyspace("notes"), key, doc, {
       onError: (error) => reported.push(error),
       onStatus: (status) => statuses.push(status),
       batchMs: 1,
@@ -204,14 +204,15 @@ test("edits are batched, and only new ones are sent", async (t) => {
   }
   assert.equal(remote.isSaved, false);
   await remote.close();
-  assert.deepEqual([node.writes.length, remote.isSaved, remote.status], [1, true, "closed"]);
+  // The first write is the anchor.
+  assert.deepEqual([node.writes.length, remote.isSaved, remote.status], [2, true, "closed"]);
 
   const next = open({ batchMs: HOUR_MS });
   await next.remote.flush();
-  assert.equal(node.writes.length, 1);
+  assert.equal(node.writes.length, 2);
   next.text.delete(0, 1);
   await next.remote.flush();
-  assert.ok(node.writes[1].bytes < 16, `${node.writes[1].bytes} bytes for one deletion`);
+  assert.ok(node.writes[2].bytes < 16, `${node.writes[2].bytes} bytes for one deletion`);
 });
 
 test("large edits are sent in parts", async (t) => {
@@ -307,6 +308,99 @@ for (const [removal, fields] of Object.entries<Partial<Node>>({
   });
 }
 
+const TEMPLATE = stateWith("template");
+
+type Cluster = Awaited<ReturnType<typeof start>>;
+
+/** Replaces the key's document with one that has the template and this field. Returns its open remote. */
+async function recreate({ node, open }: Cluster, field: string, { isPut = false, template = TEMPLATE } = {}) {
+  node.change({ state: isPut ? template : undefined });
+  const client = open({ create: !isPut }, load([template]));
+  client.doc.getMap("map").set(field, 1);
+  await client.remote.flush();
+  return client;
+}
+
+const fieldsOf = (doc: Y.Doc): string[] => [...doc.getMap("map").keys()].sort();
+
+for (const isPut of [false, true]) {
+  const creation = `${isPut ? "a put" : "a remote"} creates from its template`;
+
+  test(`a copy is not merged into a document that ${creation}`, async (t) => {
+    const cluster = await start(t);
+    const { remote, doc } = await recreate(cluster, "old", { isPut });
+    await remote.close();
+    await recreate(cluster, "new", { isPut });
+    for (const copy of [fork(doc), doc]) await assert.rejects(cluster.open({}, copy).remote.close(), errors.NotFound);
+    assert.deepEqual([fieldsOf(cluster.node.doc), fieldsOf(doc)], [["new"], ["old"]]);
+  });
+
+  test(`an open remote without a tombstone does not follow a document that ${creation}`, async (t) => {
+    const elsewhere = await start(t);
+    await recreate(elsewhere, "new");
+    const edited = elsewhere.node.state;
+    for (const fields of [
+      { isStale: true, state: isPut ? TEMPLATE : edited },
+      { isRestored: true, state: edited },
+    ]) {
+      const cluster = await start(t);
+      const { doc, reported } = await recreate(cluster, "old", { isPut });
+      cluster.node.change(fields);
+      await eventually(() => reported[0] instanceof errors.NotFound);
+      assert.deepEqual([cluster.node.state, fieldsOf(doc)], [fields.state, ["old"]]);
+    }
+  });
+}
+
+test("a client stores again what a backup from before the anchor lacks", async (t) => {
+  const cluster = await start(t);
+  await recreate(cluster, "later", { isPut: true });
+  cluster.node.change({ state: TEMPLATE, isRestored: true });
+  await eventually(() => fieldsOf(cluster.node.doc).includes("later"));
+});
+
+test("a saved state is a copy even under the client id that wrote it", async (t) => {
+  const { node, open } = await start(t);
+  const { remote, doc, text } = open();
+  text.insert(0, "old");
+  await remote.close();
+  node.change({ state: undefined });
+  const copy = fork(doc);
+  copy.clientID = doc.clientID;
+  await assert.rejects(open({}, copy).remote.close(), errors.NotFound);
+});
+
+test("a copy without an anchor syncs with its own document only", async (t) => {
+  const cluster = await start(t);
+  const { node, open } = cluster;
+  const withField = (doc: Y.Doc, field: string): Y.Doc => {
+    doc.getMap("map").set(field, 1);
+    return doc;
+  };
+  const old = withField(load([TEMPLATE]), "old");
+  node.change({ state: Buffer.from(Y.encodeStateAsUpdate(old)) });
+  for (const field of ["phone", "laptop"]) await open({}, fork(withField(fork(old), field))).remote.close();
+  assert.deepEqual(fieldsOf(node.doc), ["laptop", "old", "phone"]);
+  assert.equal(node.doc.store.clients.size, 5, "only the first save adds an anchor");
+
+  await recreate(cluster, "new");
+  await assert.rejects(open({}, fork(old)).remote.close(), errors.NotFound);
+  await open({}, withField(load([TEMPLATE]), "joined")).remote.close();
+  assert.deepEqual(fieldsOf(node.doc), ["joined", "new"]);
+});
+
+test("the anchor of another key is part of a template", async (t) => {
+  const cluster = await start(t);
+  const author = cluster.open({}, new Y.Doc(), "template");
+  author.text.insert(0, "template");
+  await author.remote.close();
+  const template = Buffer.from(Y.encodeStateAsUpdate(author.doc));
+  const { remote, doc } = await recreate(cluster, "old", { template });
+  await remote.close();
+  await recreate(cluster, "new", { template });
+  await assert.rejects(cluster.open({}, fork(doc)).remote.close(), errors.NotFound);
+});
+
 test("a save does not undo a delete that the watch has not reported", async (t) => {
   for (const value of [1, new Uint8Array(100_000)]) {
     const { node, open } = await start(t);
@@ -319,6 +413,31 @@ test("a save does not undo a delete that the watch has not reported", async (t) 
     assert.equal(node.state, undefined);
   }
 });
+
+for (const save of ["an anchor", "a save that is repeated"]) {
+  test(`${save} does not undo a delete that follows a lagging read`, async (t) => {
+    const { node, open } = await start(t);
+    node.change({ state: stateWith("old") });
+    const { remote, text } = open();
+    await remote.loaded();
+    if (save !== "an anchor") {
+      text.insert(0, "first");
+      await remote.flush();
+      t.mock.method(node, "refusal").mock.mockImplementationOnce(() => failure({ stale: {} }));
+    }
+    const query = node.query.bind(node);
+    t.mock.method(node, "query", (request: wire.QueryRequest) => {
+      const lagging = wire.QueryReply.create({ state: wire.State.STATE_NOT_FOUND });
+      if (request.atLeast.length === 0) return lagging;
+      const reply = query(request);
+      node.state = undefined;
+      return reply;
+    });
+    text.insert(0, "late");
+    await assert.rejects(remote.close(), errors.NotFound);
+    assert.equal(node.state, undefined);
+  });
+}
 
 test("a copy that is applied after the load does not create the key", async (t) => {
   const { node, open } = await start(t);
@@ -378,6 +497,8 @@ test("edits that waited for another client's are sent too", async (t) => {
 test("too much is refused whole, and can be undone", async (t) => {
   const { node, open } = await start(t);
   const { remote, doc, text, reported } = open({ batchMs: HOUR_MS });
+  doc.getMap("map").set("title", "film");
+  await remote.flush();
   const history = new Y.UndoManager([text, doc.getMap("files")], { captureTimeout: 0 });
   for (const tooMuch of [
     () => text.insert(0, "a".repeat(2_100_000)),
@@ -586,8 +707,7 @@ test("a key that was lost and not removed is stored again", async (t) => {
   node.change({ state: Buffer.from(updateOf(new Y.Doc(), (doc) => doc.getText().insert(0, "tea"))) });
   await open({ isRemoved: () => Promise.resolve(false) }).remote.loaded();
   node.change({ state: undefined, isStale: true });
-  await eventually(() => node.state !== undefined);
-  assert.equal(node.doc.getText().toString(), "tea");
+  await eventually(() => node.doc.getText().toString() === "tea");
 });
 
 test("relayed updates are stored only on demand", async (t) => {

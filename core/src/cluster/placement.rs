@@ -6,7 +6,7 @@
 use crate::base::id::{KeyspaceId, NodeId};
 use crate::base::ring::{ReplicaMap, Ring, RingToken, Slot};
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::rebuilt::RebuiltRanges;
 use crate::model::storage_key;
 use crate::model::version::KeyState;
@@ -44,8 +44,6 @@ pub(crate) struct Members {
     pub(crate) reachable: Vec<NodeId>,
     /// The members that were offline so long that their disks are no longer accepted.
     pub(crate) forgotten: Vec<NodeId>,
-    /// The connected members with which this node uses the previous release's protocol.
-    pub(crate) earlier: Vec<NodeId>,
     /// Whether this node serves keys.
     pub(crate) is_serving: bool,
     /// Whether this node's disk replaced another one and has not yet been proven equal to the other replicas
@@ -73,7 +71,9 @@ pub(crate) fn are_rebuilt(
         return false;
     }
     let map = metadata_service.replica_map(&entry);
-    ranges.cover(keyspace, map, first, last)
+    // A scan of atomic keys relies on their votes.
+    let has_votes = ranges.fence.is_some() || entry.settings.policy != Policy::Atomic;
+    (has_votes && ranges.cover_versions(keyspace, map, first, last))
         || (is_local && ranges.cover_locally(keyspace, map, metadata_service.ring(), first, last))
 }
 

@@ -13,7 +13,7 @@
 //! members can tell whether the disk is an old image; that check, and later changes to the identity, are in
 //! `membership`.
 
-use crate::base::id::{ActorId, DiskId};
+use crate::base::id::{ActorId, DiskId, Millis};
 use crate::base::record::{Record, WriteOp};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::storage_key;
@@ -27,8 +27,10 @@ use bytes::{BufMut, BytesMut};
 pub const FORMER_ACTORS_MAX: usize = 1_024;
 /// Maximum number of former disks to remember; the newest are kept.
 pub const FORMER_DISKS_MAX: usize = 32;
-const FORMAT: u8 = 6;
-/// Format 6 without the ballot floor. It is written while there is no floor, so that earlier releases can read it.
+const FORMAT: u8 = 7;
+/// Format 7 without the last removal.
+const FORMAT_6: u8 = 6;
+/// Format 6 without the ballot floor.
 const FORMAT_5: u8 = 5;
 /// Format 5 without the disk owner and the `rebuilding` flag.
 const FORMAT_4: u8 = 4;
@@ -108,6 +110,8 @@ pub struct Identity {
     pub rebuilding: bool,
     /// The highest ballot of any atomic key that was garbage collected here. The node votes only above it (R24).
     pub ballot_floor: Ballot,
+    /// The time of the latest write of any key that the node has agreed to remove (R19).
+    pub last_removed: Option<Millis>,
 }
 
 impl Identity {
@@ -129,6 +133,7 @@ impl Identity {
             former_disks,
             rebuilding,
             ballot_floor: Ballot::ZERO,
+            last_removed: None,
         }
     }
 
@@ -155,8 +160,7 @@ impl Identity {
     /// Returns the write that stores the identity. Pass `clean` only for the very last write of a shutdown.
     pub fn op(&self, clean: bool) -> WriteOp {
         let mut head = BytesMut::new();
-        let has_floor = self.ballot_floor != Ballot::ZERO;
-        head.put_u8(if has_floor { FORMAT } else { FORMAT_5 });
+        head.put_u8(if self.last_removed.is_some() { FORMAT } else { FORMAT_6 });
         head.put_u64(self.incarnation.actor.0);
         head.put_u8(if clean { CLEAN } else { 0 } | if self.named { NAMED } else { 0 });
         head.varint(if clean { self.incarnation.issued } else { 0 });
@@ -171,8 +175,9 @@ impl Identity {
         head.put_u8(u8::from(self.rebuilding));
         head.bytes(self.owner.cluster.as_bytes());
         head.bytes(self.owner.node.as_bytes());
-        if has_floor {
-            put_ballot(&mut head, self.ballot_floor);
+        put_ballot(&mut head, self.ballot_floor);
+        if let Some(written_at) = self.last_removed {
+            head.varint(written_at.0);
         }
         WriteOp::Put { key: storage_key::identity(), record: Record::of_head(head.freeze()) }
     }
@@ -225,7 +230,7 @@ pub(crate) fn prepend_bounded<T: PartialEq + Copy>(
 pub(crate) fn decode(record: &Record, owner: &DiskOwner) -> Result<(Identity, bool), Malformed> {
     let mut r = Reader::new(record.head.clone());
     let format = r.u8("identity format")?;
-    if !matches!(format, FORMAT | FORMAT_5 | FORMAT_4 | FORMAT_3 | FORMAT_2) {
+    if !matches!(format, FORMAT | FORMAT_6 | FORMAT_5 | FORMAT_4 | FORMAT_3 | FORMAT_2) {
         return Err(Malformed("identity format"));
     }
     let actor = ActorId(r.u64("identity actor")?);
@@ -253,6 +258,7 @@ pub(crate) fn decode(record: &Record, owner: &DiskOwner) -> Result<(Identity, bo
         former_disks: read_u64s(&mut r, FORMER_DISKS_MAX, "former disks")?.into_iter().map(DiskId).collect(),
         rebuilding: false,
         ballot_floor: Ballot::ZERO,
+        last_removed: None,
     };
     if format >= FORMAT_5 {
         identity.rebuilding = match r.u8("identity rebuild flag")? {
@@ -262,8 +268,11 @@ pub(crate) fn decode(record: &Record, owner: &DiskOwner) -> Result<(Identity, bo
         };
         identity.owner = DiskOwner { cluster: name(&mut r)?, node: name(&mut r)? };
     }
-    if format == FORMAT {
+    if format >= FORMAT_6 {
         identity.ballot_floor = read_ballot(&mut r)?;
+    }
+    if format == FORMAT {
+        identity.last_removed = Some(Millis(r.varint("identity removal")?));
     }
     r.end("identity")?;
     Ok((identity, clean))
@@ -290,8 +299,8 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    /// Encoded size of the `rebuilding` flag and the owner.
-    const NAMES_BYTES: usize = 1 + 5 + 2;
+    /// Encoded size of the `rebuilding` flag, the owner and a zero ballot floor.
+    const TAIL_BYTES: usize = 1 + 5 + 2 + 2;
 
     fn owner() -> DiskOwner {
         DiskOwner { cluster: "shop".into(), node: "a".into() }
@@ -346,11 +355,11 @@ mod tests {
             let other = DiskOwner { cluster: cluster.into(), node: node.into() };
             assert_eq!(begin(Some(&record), &other, 12, 8), Err(UnusableDisk::Owner(owner())));
         }
-        let names = record.head.len() - NAMES_BYTES;
+        let names = record.head.len() - TAIL_BYTES;
         let old = [&[FORMAT_4], &record.head[1..names]].concat();
         let (taken, op) = begun(Some(&Record { head: Bytes::from(old), body: Bytes::new() }), 12, 8);
         assert_eq!((taken.disk, &taken.owner), (first.disk, &owner()));
-        assert_eq!(stored(op).head[0], FORMAT_5);
+        assert_eq!(stored(op).head[0], FORMAT_6);
         let mut later = record.head.to_vec();
         later[0] = FORMAT + 1;
         let later = Record { head: Bytes::from(later), body: Bytes::new() };
@@ -385,7 +394,7 @@ mod tests {
         first.incarnation.issued = 40;
         let head = stored(first.op(true)).head;
         // Format 3 added one byte, after the format, actor, marker and counter.
-        let names = head.len() - NAMES_BYTES;
+        let names = head.len() - TAIL_BYTES;
         let of_2 = [&[FORMAT_2], &head[1..11], &head[12..names]].concat();
         let of_3 = [&[FORMAT_3], &head[1..names]].concat();
         for old in [of_2, of_3] {

@@ -15,7 +15,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// The most sources that an entry names.
 const SOURCES_MAX: usize = 8;
 
-/// Each boot counts its entries from a random number between this and its double. Release 0.1.3 counted from 0.
+/// Each boot counts its entries from a random number between this and its double. Stored logs may count from 0.
 const RANDOM_SEQUENCE_MIN: u64 = 1 << 55;
 
 /// A place in the logs of one disk. The boot count keeps places ascending after a crash. That count repeats when a copy
@@ -39,7 +39,7 @@ impl Position {
         RANDOM_SEQUENCE_MIN + boot_id % RANDOM_SEQUENCE_MIN
     }
 
-    /// Returns whether two places have the same boot count although only one of them is from release 0.1.3. One of
+    /// Returns whether two places have the same boot count although only one of them counts from 0. One of
     /// the two boots was then undone by a restore.
     pub(crate) fn contradicts(self, other: Position) -> bool {
         self.boots == other.boots
@@ -90,8 +90,7 @@ impl LogEntry {
         LogEntry { key: Bytes::new(), slot: Slot(0), time: Millis(0), sources: Vec::new() }
     }
 
-    /// Returns an entry that only occupies a position. It is a gap that every consumer has passed, so release 0.1.3
-    /// skips it too.
+    /// Returns an entry that only occupies a position. It is a gap that every consumer has passed.
     pub(crate) fn placeholder(disk: DiskId) -> LogEntry {
         LogEntry::gap().copied_from(disk, Position::START)
     }

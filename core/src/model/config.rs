@@ -5,8 +5,9 @@
 use crate::base::id::{NodeId, PluginHash};
 use crate::base::mutant::{Mutant, MutantSource};
 use crate::base::ring::{FALLBACKS_MAX, RingNode};
-use crate::model::catalog::{PluginEntry, Protocol};
+use crate::model::catalog::{PluginEntry, PluginRef, Protocol};
 use crate::model::version::done::RETRY_WINDOW_MS;
+use std::collections::BTreeMap;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,6 +40,11 @@ pub struct Config {
     pub protocol: Protocol,
     /// The plugins that ship with every node.
     pub built_in: Vec<PluginEntry>,
+    /// The built-in modules of earlier releases, each with the plugin that has replaced it and reads its states.
+    pub replaced: BTreeMap<PluginHash, PluginRef>,
+    /// The replaced modules that the previous release runs. They stand in for the built-in plugins of their names until
+    /// the upgrade is finalized.
+    pub interim: Vec<PluginEntry>,
     /// Whether the built-in plugins are already compiled. If not, the server compiles those that a keyspace
     /// refers to, and reports each with [`crate::protocol::event::Event::PluginLoaded`].
     pub built_in_compiled: bool,
@@ -138,6 +144,8 @@ impl Config {
             fresh_secret: [0; 32],
             protocol: Protocol::NEWEST,
             built_in: Vec::new(),
+            replaced: BTreeMap::new(),
+            interim: Vec::new(),
             built_in_compiled: true,
             size_checking: Vec::new(),
             timeout_ms: 2_000,

@@ -5,8 +5,7 @@
 //! ```
 //!
 //! To add a setting, add a [`Field`] to its record's [`Extensible::FIELDS`]. A field that has its default
-//! value is left out, and so is an empty block. A record that uses no new setting therefore keeps the bytes
-//! that earlier releases can read.
+//! value is left out, and so is an empty block.
 
 use crate::base::wire::{Malformed, Reader, Writer};
 use bytes::{Bytes, BytesMut};

@@ -6,7 +6,6 @@
 use crate::base::id::Millis;
 use crate::base::record::{Record, WriteOp};
 use crate::base::wire::{Malformed, Reader, Writer};
-use crate::model::catalog::Protocol;
 use bytes::{BufMut, Bytes, BytesMut};
 
 const FORMAT: u8 = 1;
@@ -53,9 +52,9 @@ impl Pass {
     }
 
     /// Returns the write that stores the progress under `key`, if the pass has ended or a write is due.
-    pub fn save(&mut self, key: Bytes, now: Millis, finalized: Protocol) -> Option<WriteOp> {
+    pub fn save(&mut self, key: Bytes, now: Millis) -> Option<WriteOp> {
         let is_recent = now.since(self.saved_at.unwrap_or(self.began)) < SAVE_INTERVAL_MS;
-        if finalized < Protocol::V9 || (is_recent && self.position.is_some()) {
+        if is_recent && self.position.is_some() {
             return None;
         }
         self.saved_at = Some(now);
@@ -124,16 +123,15 @@ mod tests {
     }
 
     fn saved(pass: &mut Pass, now: u64) -> Option<Record> {
-        match pass.save(Bytes::new(), Millis(now), Protocol::V9)? {
+        match pass.save(Bytes::new(), Millis(now))? {
             WriteOp::Put { record, .. } => Some(record),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn progress_is_saved_each_second_once_finalized() {
+    fn progress_is_saved_each_second() {
         let mut pass = begun();
-        assert_eq!(pass.save(Bytes::new(), Millis(6_000), Protocol::V8), None);
         let is_saved = [5_999, 6_000, 6_999, 7_000].map(|now| saved(&mut pass, now).is_some());
         assert_eq!(is_saved, [false, true, false, true]);
         pass.advance(1, None);

@@ -43,10 +43,18 @@ pub(crate) struct RebuiltRanges {
 impl RebuiltRanges {
     /// Returns whether all slots from `first` to `last` are rebuilt.
     pub(crate) fn cover(&self, keyspace: KeyspaceId, map: &ReplicaMap, first: Slot, last: Slot) -> bool {
-        self.fence.is_some()
-            && map
-                .overlaps_between(first, last)
-                .all(|it| self.proven_peers(keyspace, &it, |_| true).is_some())
+        self.fence.is_some() && self.cover_versions(keyspace, map, first, last)
+    }
+
+    /// Returns whether those slots have all versions, which is enough for quorum reads. They may still lack votes.
+    pub(crate) fn cover_versions(
+        &self,
+        keyspace: KeyspaceId,
+        map: &ReplicaMap,
+        first: Slot,
+        last: Slot,
+    ) -> bool {
+        map.overlaps_between(first, last).all(|it| self.proven_peers(keyspace, &it, |_| true).is_some())
     }
 
     /// Returns whether the slots have every write that had a quorum in this node's datacenter, which is one of several.

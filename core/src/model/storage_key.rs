@@ -231,13 +231,12 @@ pub fn module_of(storage_key: &[u8]) -> Option<PluginHash> {
     Some(PluginHash(hash.try_into().ok()?))
 }
 
-/// Returns the storage key of the single record of all other members, which is used until the cluster is
-/// finalized.
+/// Returns the storage key of the single record of all other members, which is only read.
 pub fn members() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, MEMBERS])
 }
 
-/// Returns the storage key of one member's record, which is used once the cluster is finalized.
+/// Returns the storage key of one member's record.
 pub fn member(node: NodeId) -> Bytes {
     let mut bytes = system_prefix(MEMBERS, 8);
     bytes.put_u64(node.0);
@@ -250,7 +249,7 @@ pub fn member_of(storage_key: &[u8]) -> Option<NodeId> {
     Some(NodeId(u64::from_be_bytes(node.try_into().ok()?)))
 }
 
-/// Returns the storage key of a member's latest tick, which is used once the cluster is finalized for protocol 9.
+/// Returns the storage key of a member's latest tick.
 pub fn member_tick(node: NodeId) -> Bytes {
     let mut bytes = system_prefix(MEMBERS, 9);
     bytes.put_u64(node.0);

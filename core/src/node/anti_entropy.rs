@@ -2,10 +2,8 @@
 
 use super::Node;
 use crate::base::id::{KeyspaceId, Millis, NodeId};
-use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::{Members, Placement};
-use crate::model::catalog::Protocol;
 use crate::model::target::Target;
 use crate::protocol::event::Effects;
 use crate::request_path::replica::{Completion, Neighbours, Replica};
@@ -17,13 +15,9 @@ impl Node {
     /// Returns this node's current view of the members.
     pub(super) fn members_now(&self) -> Members {
         let all = || self.node_services.config.members.iter().map(|member| member.ring.id);
-        let is_earlier = |node: &NodeId| {
-            self.node_services.config.protocol.min(self.membership.protocol_of(*node)) < Protocol::V4
-        };
         Members {
             reachable: self.membership.linked().filter(|node| self.is_reachable(*node)).collect(),
             forgotten: all().filter(|node| self.is_forgotten(*node)).collect(),
-            earlier: self.membership.linked().filter(is_earlier).collect(),
             is_serving: self.membership.is_serving(),
             is_rebuilding: self.membership.is_rebuilding(),
             rebuilt_ranges: self.membership.rebuilt_ranges.clone(),
@@ -49,9 +43,8 @@ impl Node {
         for action in self.anti_entropy.take_actions() {
             match action {
                 Action::Ingest { from, target, state, record, batch } => {
-                    let is_unlogged = mutant!(self.node_services.config, RepairUnlogged)
-                        || (self.change_logs.skips_repairs(self.log_view())
-                            && self.are_local_primaries(from, &target));
+                    let is_unlogged = self.change_logs.skips_repairs(self.log_view())
+                        && self.are_local_primaries(from, &target);
                     self.enter_replica(now, effects, |component, ctx, components| {
                         Replica::notify_of_gc_marker(ctx, components.gc_markers(), from, &target, &state);
                         let cluster_view = components.cluster_view();

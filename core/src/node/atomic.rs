@@ -1,4 +1,4 @@
-//! Connects the proposer of atomic keys to the node and runs its follow-up actions.
+//! Connects the proposer to the node and runs its follow-up actions.
 
 use super::Node;
 use crate::base::id::{Millis, NodeId};
@@ -32,7 +32,7 @@ impl Node {
         self.run_proposer_actions(now, count, effects);
     }
 
-    fn run_proposer_actions(&mut self, now: Millis, count: usize, effects: &mut Effects) {
+    pub(super) fn run_proposer_actions(&mut self, now: Millis, count: usize, effects: &mut Effects) {
         for _ in 0..count {
             match self.proposer.actions.take() {
                 Action::LoadOwnCopy(target, round) => {
@@ -43,6 +43,23 @@ impl Node {
                 Action::Answer(origin, outcome) => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                         component.answer(ctx, cluster_view, origin, outcome)
+                    })
+                }
+                Action::Evaluate(evaluation) => {
+                    let storage_key = self.writes.begin_evaluation(*evaluation);
+                    self.evaluate(now, &storage_key, effects)
+                }
+                Action::Commit { target, proposal, writes } => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.commit(ctx, components, target, *proposal, writes)
+                    })
+                }
+                Action::Confirm(writes) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                    component.confirm_refusals(ctx, cluster_view, &writes)
+                }),
+                Action::Refuse(write, problem) => {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.refuse(ctx, cluster_view, write, problem)
                     })
                 }
                 Action::Route { origin, request, deadline } => {
@@ -63,10 +80,10 @@ impl Node {
         effects: &mut Effects,
     ) {
         match message {
-            AtomicMessage::Request { op, keyspace, key, phase } => {
+            AtomicMessage::Request { op, keyspace, key, phase, versions } => {
                 self.node_services.client_work.note(now);
                 self.enter_replica(now, effects, |component, ctx, components| {
-                    let request = VoteRequest { from, op, plan, phase };
+                    let request = VoteRequest { from, op, plan, phase, versions };
                     component.request_vote(ctx, components, (keyspace, &key), request)
                 })
             }

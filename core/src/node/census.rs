@@ -15,9 +15,7 @@ impl Node {
         effects: &mut Effects,
         handler: impl FnOnce(&mut Census, &mut StepContext, &Placement),
     ) {
-        let mut members = self.members_now();
-        // Members that run the earlier release keep no counts.
-        members.reachable.retain(|node| self.cluster_view().speaks_v4(*node));
+        let members = self.members_now();
         let (ring, metadata_service, copies) =
             (self.metadata_service.ring(), &self.metadata_service, &self.replica);
         let place =

@@ -34,9 +34,9 @@ impl Node {
     fn run_coordinator_actions(&mut self, now: Millis, effects: &mut Effects) {
         for _ in 0..self.coordinator.actions.commit() {
             match self.coordinator.actions.take() {
-                Action::Read { admitted, goal, at_least, is_hot } => {
+                Action::Read { admitted, goal, coverage, is_hot } => {
                     self.enter_reads(now, effects, |component, ctx, cluster_view| {
-                        component.begin(ctx, cluster_view, admitted, goal, at_least, is_hot)
+                        component.begin(ctx, cluster_view, admitted, goal, coverage, is_hot)
                     })
                 }
                 Action::ReadDurable { admitted, goal, loggers } => {

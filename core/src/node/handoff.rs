@@ -55,7 +55,7 @@ impl Node {
             }),
             Recipient::Peer { to, op, unless } => {
                 let answer = match result {
-                    Ok(state) if unless == Some(state.digest()) => ReadAnswer::Same,
+                    Ok(state) if unless == Some(state.digest_of_versions()) => ReadAnswer::Same,
                     Ok(state) => ReadAnswer::State((!state.is_empty()).then(|| codec::record(&state))),
                     Err(_) => ReadAnswer::Refused(Refusal::Storage),
                 };

@@ -3,7 +3,6 @@
 
 use super::Node;
 use crate::base::id::{ActorId, Dot, Millis, NodeId};
-use crate::base::mutant::mutant;
 use crate::base::uptime::Uptime;
 use crate::cluster::membership::{Action, BootInfo, MemberState, MemberView, Membership};
 use crate::cluster::metadata::MetadataService;
@@ -64,9 +63,9 @@ impl Node {
         }
     }
 
-    /// Has the plan raised if the disk is being rebuilt, because it may have lost votes on atomic keys.
+    /// Has the plan raised if the disk is being rebuilt, because it may have lost votes on keys.
     pub(super) fn fence_rebuild(&mut self) {
-        if self.membership.is_rebuilding() && !mutant!(self.node_services.config, RebuildWithoutFence) {
+        if self.membership.is_rebuilding() {
             self.metadata_service.request_fence();
         }
     }
@@ -151,6 +150,20 @@ impl Node {
     /// Returns the last dot issued. Its counter is 0 if there was none.
     pub fn last_dot(&self) -> Dot {
         self.membership.last_dot()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn avoid_as_coordinator(
+        &mut self,
+        node: crate::base::id::NodeId,
+        now: crate::base::id::Millis,
+    ) {
+        self.coordinator.avoid(node, now);
+    }
+
+    /// Returns the last dot of each round of checked writes that is being evaluated.
+    pub fn last_checked_dots(&self) -> impl Iterator<Item = Dot> {
+        self.writes.last_checked_dots()
     }
 
     /// Returns whether this disk replaced another and has not yet been verified to match the other replicas

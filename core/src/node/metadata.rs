@@ -23,7 +23,6 @@ impl Node {
         let before = self.metadata().head;
         let mut ctx = self.node_services.step_context(now, effects);
         handler(&mut self.metadata_service, &mut ctx, &mut self.membership);
-        self.anti_entropy.finalized_for(self.metadata_service.catalog().protocol());
         if self.metadata().head != before {
             self.enter_change_logs(now, effects, ChangeLogs::follow_metadata);
             self.enter_coordinator(now, effects, Coordinator::watches_follow_catalog);

@@ -18,12 +18,12 @@ impl Node {
             ("forwards", "requests forwarded to a replica", c.forwards),
             (
                 "atomic_rounds",
-                "Paxos rounds begun on atomic keys; a get normally needs none",
+                "Paxos rounds begun on atomic keys and checked writes; a get normally needs none",
                 c.atomic_rounds,
             ),
             (
                 "atomic_rounds_outbid",
-                "rounds on atomic keys that met a higher ballot and were repeated",
+                "Paxos rounds that met a higher ballot and were repeated",
                 c.atomic_outbid,
             ),
             (

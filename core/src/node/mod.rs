@@ -120,7 +120,6 @@ impl Node {
         self.metadata_service.start(ctx);
         self.enter_change_logs(now, effects, ChangeLogs::follow_metadata);
         self.fence_rebuild();
-        self.anti_entropy.finalized_for(self.metadata_service.catalog().protocol());
         self.enter_anti_entropy(now, effects, |trees, ctx, _| trees.load(ctx));
         self.enter_hints(now, effects, |hints, ctx, _| hints.count(ctx, None));
         let first = self.node_services.numbers.random_below(self.node_services.config.anti_entropy_period_ms);
@@ -155,7 +154,13 @@ impl Node {
                     self.node_services.client_work.note(now);
                 }
                 let is_early = self.metadata_service.awaits_plugin_of(&request.keyspace);
-                let origin = Origin::Client { ticket, is_early, cost: None, under_replicated: None };
+                let origin = Origin::Client {
+                    ticket,
+                    is_early,
+                    was_proposed: false,
+                    cost: None,
+                    under_replicated: None,
+                };
                 self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                     component.begin(ctx, cluster_view, origin, request)
                 })

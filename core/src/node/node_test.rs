@@ -109,7 +109,10 @@ fn one_request_id_for_two_keys_means_two_writes() {
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        lead_ms: None,
         store_by_ms: None,
+        entry: None,
+        session: None,
         operation: Operation::Put {
             value: Bytes::from_static(b"v"),
             content_type: None,

@@ -9,11 +9,9 @@
 
 use super::Node;
 use crate::base::id::{Millis, NodeId};
-use crate::base::mutant::mutant;
 use crate::base::ring::PlanVersion;
 use crate::protocol::event::Effects;
 use crate::protocol::message::Message;
-use crate::request_path::coordinator::Coordinator;
 use crate::request_path::writes::Displaced;
 
 impl Node {
@@ -48,7 +46,7 @@ impl Node {
         // A forwarded request is routed by the receiver's plan.
         let counts = theirs == own || matches!(message, Message::Forward { .. });
         self.node_services.counters.other_plan += u64::from(!counts);
-        (counts || mutant!(self.node_services.config, OldStampCounted)).then_some(message)
+        counts.then_some(message)
     }
 
     /// Delivers the messages that this node sent to itself, and parked messages whose plan has arrived.
@@ -70,7 +68,7 @@ impl Node {
         if self.membership.is_member() {
             self.node_services.config.members.clone_from(&self.metadata_service.layout().members);
         }
-        if has_other_holders && !mutant!(self.node_services.config, DropKeepsActor) {
+        if has_other_holders {
             // An actor is either a primary or a fallback replica for a key, never both. Otherwise a later
             // span could claim dots that are stored elsewhere.
             self.membership.renew(&mut self.node_services.step_context(now, effects));
@@ -86,7 +84,7 @@ impl Node {
         self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {
             component.replan(ctx, cluster_view, has_other_holders)
         });
-        self.enter_coordinator(now, effects, Coordinator::abandon_gatherings);
+        self.enter_coordinator(now, effects, |coordinator, ctx, _| coordinator.abandon_gatherings(ctx));
         let displaced = self
             .enter_writes(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));
         self.enter_reads(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));

@@ -19,8 +19,7 @@ impl Node {
 
     /// Finds the keyspaces that are permanently dropped, and starts purging them.
     pub(super) fn purge_due(&mut self, now: Millis, effects: &mut Effects) {
-        let ctx = self.node_services.step_context(now, effects);
-        let gone = self.metadata_service.keyspaces_to_purge(&ctx, &self.membership);
+        let gone = self.metadata_service.keyspaces_to_purge();
         gone.iter().for_each(|keyspace| self.anti_entropy.forget(*keyspace));
         self.enter_purge(now, effects, |purge, ctx| purge.on_timer(ctx, &gone));
     }

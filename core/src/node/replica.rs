@@ -11,7 +11,7 @@ use crate::model::leaf::Share;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::target::Target;
-use crate::model::version::{Acceptor, KeyState, Siblings};
+use crate::model::version::{Digest, KeyState, Siblings};
 use crate::protocol::event::{Effects, Record, WriteOp};
 use crate::protocol::message::atomic::{AtomicMessage, Phase, Vote};
 use crate::protocol::message::{Message, Refusal};
@@ -83,8 +83,9 @@ impl Node {
     }
 
     fn run_replica_actions(&mut self, now: Millis, effects: &mut Effects) {
-        // This node's own acknowledgement may have completed the quorum of a conditional write, which then reads.
-        let write_action_count = self.writes.actions.commit();
+        // The replica's calls to these components may have queued actions.
+        let (write_action_count, proposer_action_count) =
+            (self.writes.actions.commit(), self.proposer.actions.commit());
         for _ in 0..self.replica.actions.commit() {
             match self.replica.actions.take() {
                 Action::Gather(target, wanted) => self.enter_hints(now, effects, |component, ctx, place| {
@@ -96,10 +97,16 @@ impl Node {
                         component.key_changed(ctx, cluster_view, &storage_key)
                     })
                 }
+                Action::Settle(target) => {
+                    self.enter_proposer(now, effects, |component, ctx, cluster_view| {
+                        component.settle(ctx, cluster_view, target)
+                    })
+                }
                 Action::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
             }
         }
         self.run_write_actions(now, write_action_count, effects);
+        self.run_proposer_actions(now, proposer_action_count, effects);
     }
 }
 
@@ -218,17 +225,33 @@ impl Neighbours for ReplicaNeighbours<'_> {
         self.enter_writes(|component, issuer| component.give_up(ctx, &issuer.cluster_view(), op));
     }
 
+    fn committed(&mut self, ctx: &mut StepContext, draft: &mut Draft, writes: Vec<OpId>) {
+        self.enter_writes(|component, issuer| {
+            component.committed(ctx, &issuer.cluster_view(), draft, writes)
+        });
+    }
+
     fn own_copy_loaded(
         &mut self,
         ctx: &mut StepContext,
         round: OpId,
-        own: Option<&Acceptor>,
-    ) -> Option<Phase> {
-        let ReplicaNeighbours { config, ring, metadata_service, membership, tombstone_gc, proposer, .. } =
-            self;
+        own: Option<&KeyState>,
+    ) -> Option<(Phase, Option<Digest>)> {
+        let ReplicaNeighbours {
+            config,
+            ring,
+            metadata_service,
+            membership,
+            tombstone_gc,
+            proposer,
+            writes,
+            ..
+        } = self;
         let cluster_view =
             ClusterView { config, ring, metadata_service, membership, gc_markers: &tombstone_gc.gc_markers };
-        proposer.own_copy_loaded(ctx, &cluster_view, round, own)
+        let wall = membership.wall_time(ctx.now);
+        proposer
+            .own_copy_loaded(ctx, &cluster_view, round, own, |op, own| writes.may_need_round(op, own, wall))
     }
 
     fn gc_markers(&mut self) -> &mut GcMarkers {

@@ -25,10 +25,7 @@ impl Node {
         effects: &mut Effects,
         handler: impl FnOnce(&mut Scans<OpId>, &mut StepContext, &Placement, &AntiEntropy),
     ) {
-        let mut members = self.members_now();
-        // Members that run the earlier release do not support scans, and neither does this node while it uses
-        // their protocol.
-        members.reachable.retain(|node| self.cluster_view().speaks_v4(*node));
+        let members = self.members_now();
         let (ring, metadata_service, copies) =
             (self.metadata_service.ring(), &self.metadata_service, &self.replica);
         let place =

@@ -6,6 +6,7 @@ use super::Node;
 use crate::base::id::Millis;
 use crate::protocol::event::Effects;
 use crate::request_path::coordinator::Coordinator;
+use crate::request_path::replica::Neighbours;
 use crate::runtime::step::Timer;
 use crate::services::anti_entropy::AntiEntropy;
 use crate::services::handoff::Hints;
@@ -96,6 +97,9 @@ impl Node {
                         component.round_due(ctx, cluster_view, op)
                     })
                 }
+                Timer::OpenProposals => self.enter_replica(now, effects, |component, ctx, components| {
+                    component.settle_open_proposals(ctx, &components.cluster_view())
+                }),
                 Timer::Purge => self.purge_due(now, effects),
                 Timer::Import => self.continue_import(now, effects),
                 Timer::Transfer => {

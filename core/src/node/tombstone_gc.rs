@@ -99,10 +99,16 @@ impl Node {
                         component.checkpoint(ctx, cluster_view, target, actors, did)
                     })
                 }
+                Action::RecordRemoval(written_at) => self.membership.record_removal(written_at),
                 Action::RaiseBallotFloor(ballot) => self.membership.raise_ballot_floor(ballot),
                 Action::GetAtomic(target) => {
                     self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
                         component.get_for_collection(ctx, cluster_view, &target)
+                    })
+                }
+                Action::Settle(target) => {
+                    self.enter_proposer(now, effects, |component, ctx, cluster_view| {
+                        component.settle(ctx, cluster_view, target)
                     })
                 }
                 Action::Damaged(ranges) => self.on_damage(now, ranges, effects),

@@ -177,7 +177,7 @@ impl Node {
         }
         let written: Vec<Bytes> = self.replica.keys().chain(self.writes.keys()).cloned().collect();
         let config = &self.node_services.config;
-        let ignores_hints = mutant!(config, HintOutlivesScope) || mutant!(config, HintDiesWithLeaver);
+        let ignores_hints = mutant!(config, HintOutlivesScope);
         let keeps_hints = self.hints.keeps_any() && !ignores_hints;
         self.enter_transfers(now, effects, |component, ctx, place, _| {
             if written.iter().all(|storage_key| place.is_in_scope(storage_key)) {
@@ -188,8 +188,7 @@ impl Node {
 
     /// Returns whether this node holds nothing that another node may need: no hints and no requests.
     fn is_ready_to_leave(&self) -> bool {
-        let keeps_hints = self.hints.keeps_any() && !mutant!(self.node_services.config, HintDiesWithLeaver);
-        !keeps_hints && self.in_flight() == 0 && self.replica.in_flight() == 0
+        !self.hints.keeps_any() && self.in_flight() == 0 && self.replica.in_flight() == 0
     }
 
     /// Returns this node's progress in the current membership change.

@@ -3,14 +3,17 @@
 use super::Node;
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::model::target::Target;
-use crate::model::version::{Context, Stamp};
+use crate::model::version::Stamp;
 use crate::protocol::event::Effects;
 use crate::protocol::message::Refusal;
 use crate::request_path::admitted::Goal;
 use crate::request_path::cluster_view::ClusterView;
-use crate::request_path::writes::{Action, Writes};
+use crate::request_path::coverage::Coverage;
+use crate::request_path::writes::{Action, DotIssuer, Writes};
 use crate::runtime::step::StepContext;
 use crate::services::anti_entropy::AntiEntropy;
+use crate::services::tombstone_gc::TombstoneGc;
+use bytes::Bytes;
 
 impl Node {
     /// Calls a write handler, then runs the actions that it queued.
@@ -51,9 +54,9 @@ impl Node {
     pub(super) fn run_write_actions(&mut self, now: Millis, count: usize, effects: &mut Effects) {
         for _ in 0..count {
             match self.writes.actions.take() {
-                Action::PreRead { write, admitted, at_least } => {
+                Action::PreRead { write, admitted, coverage } => {
                     self.enter_reads(now, effects, |component, ctx, cluster_view| {
-                        component.begin(ctx, cluster_view, admitted, Goal::PreRead { write }, at_least, false)
+                        component.begin(ctx, cluster_view, admitted, Goal::PreRead { write }, coverage, false)
                     })
                 }
                 Action::Learn { target, destination, state } => {
@@ -71,6 +74,17 @@ impl Node {
                         component.log_merge(ctx, write, &keyspace, level, ttl_ms, &entry)
                     })
                 }
+                Action::Propose { write, target, deadline, entry } => {
+                    self.enter_proposer(now, effects, |component, ctx, cluster_view| {
+                        component.begin_checked(ctx, cluster_view, write, target, deadline, entry)
+                    })
+                }
+                Action::Evaluate(storage_key) => self.evaluate(now, &storage_key, effects),
+                Action::Evaluated(round, evaluated) => {
+                    self.enter_proposer(now, effects, |component, ctx, cluster_view| {
+                        component.evaluated(ctx, cluster_view, round, evaluated)
+                    })
+                }
                 Action::Mark(target, primaries) => {
                     self.enter_replica(now, effects, |component, ctx, components| {
                         component.mark(ctx, components, &target, &primaries)
@@ -78,6 +92,18 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Applies the checked writes of a key's round, until one has to wait.
+    pub(super) fn evaluate(&mut self, now: Millis, storage_key: &Bytes, effects: &mut Effects) {
+        let Node { node_services, metadata_service, membership, tombstone_gc, .. } = self;
+        let ctx = &mut node_services.step_context(now, effects);
+        let TombstoneGc { gc_markers, checkpoints, .. } = tombstone_gc;
+        let (config, ring) = (ctx.config, metadata_service.ring());
+        let issuer = &mut DotIssuer { config, ring, metadata_service, gc_markers, membership, checkpoints };
+        self.writes.evaluate(ctx, issuer, storage_key);
+        let count = self.writes.actions.commit();
+        self.run_write_actions(now, count, effects);
     }
 
     /// Handles a peer's acknowledgement or rejection of a replayed hint or a replicated state.
@@ -143,7 +169,7 @@ impl Node {
         }) {
             let goal = Goal::WriteBack { gone: self.writes.not_found(&admitted.target) };
             self.enter_reads(now, effects, |component, ctx, cluster_view| {
-                component.begin(ctx, cluster_view, admitted, goal, Context::default(), false)
+                component.begin(ctx, cluster_view, admitted, goal, Coverage::default(), false)
             });
         }
     }

@@ -1,11 +1,11 @@
-//! Plain values that `coordinator`, `reads` and `writes` pass to each other through the node.
+//! Plain values that `coordinator`, `reads`, `writes` and the proposer pass to each other through the node.
 
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::{Need, Requirement};
 use crate::model::request::{Level, Problem, Want, WriteId};
 use crate::model::target::Target;
-use crate::model::version::{DotSet, KeyState};
+use crate::model::version::{Ballot, DotSet, KeyState};
 use crate::request_path::origin::Origin;
 use bytes::Bytes;
 
@@ -53,6 +53,29 @@ pub(crate) struct PreReadResult {
     pub(crate) complete_copies: u32,
     /// Whether the state covers the context that the read was required to reach.
     pub(crate) caught_up: Result<(), Problem>,
+}
+
+/// The checked writes of a round, which are to be applied to a state in order.
+pub(crate) struct Evaluation {
+    pub(crate) round: OpId,
+    pub(crate) target: Target,
+    /// The key's state, without an open proposal.
+    pub(crate) base: KeyState,
+    /// The ballot that the writes' own ballots follow, or `None` if all writes are known to fail.
+    pub(crate) after: Option<Ballot>,
+    /// Whether there must be a proposal even if no write changes the state.
+    pub(crate) must_propose: bool,
+    pub(crate) writes: Vec<OpId>,
+}
+
+/// The result of an [`Evaluation`]. No write is answered before the replicas have confirmed it.
+pub(crate) enum Evaluated {
+    /// All writes fail on the base.
+    Refusals,
+    /// The key's next state, which contains its ballot.
+    Proposal(Box<KeyState>),
+    /// The base or a client knows a write of this ballot, so the round needs a higher one.
+    Outbid(Ballot),
 }
 
 /// A view that hides a version, in a keyspace that has a conflict log.

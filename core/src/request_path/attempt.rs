@@ -2,7 +2,7 @@
 
 use crate::base::id::{Dot, Millis, RequestId};
 use crate::model::request::{Basis, Operation, Request};
-use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, SKEW_MS_MAX, Stamp, rank_of_retry};
+use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, Stamp, rank_of_retry};
 use crate::runtime::draft::Issued;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -26,8 +26,8 @@ pub(crate) enum Found {
     New,
     /// The version with this dot contains the write.
     Applied(Issued),
-    /// A different write with the same id got this dot.
-    Reused(Issued),
+    /// A different write has the same id.
+    Reused,
     /// It may have forgotten the first attempt.
     Unknown,
 }
@@ -75,7 +75,7 @@ impl Attempt {
                 if request.request() == self.mark().request() {
                     Found::Applied(of_sibling(dot, stamp))
                 } else {
-                    Found::Reused(of_sibling(dot, stamp))
+                    Found::Reused
                 }
             }
             KeyState::Lww(register) => match &register.winner {
@@ -96,23 +96,14 @@ impl Attempt {
             KeyState::Atomic(_) => Found::New,
         }
     }
+}
 
-    /// Looks for the write's edit in the live versions of a document, which remember it far longer than its mark.
-    pub(crate) fn find_edit(&self, edit: EditId, pasts: &[Past], wall: Millis) -> Found {
-        for past in pasts.iter().filter(|past| past.edits.contains(edit)) {
-            let version = &past.ancestors()[0];
-            if let Some(dot) = version.dot {
-                return Found::Applied(of_sibling(dot, version.stamp));
-            }
-        }
-        let Some(first_sent_at) = self.first_sent_at(wall) else { return Found::New };
-        let earliest = Millis(first_sent_at.0.saturating_sub(SKEW_MS_MAX));
-        if pasts.iter().any(|past| past.edits.may_have_evicted(earliest)) {
-            Found::Unknown
-        } else {
-            Found::New
-        }
-    }
+/// Looks for an edit in the live versions of a document, which remember it far longer than its request's mark.
+pub(crate) fn find_edit(edit: EditId, pasts: &[Past]) -> Option<Issued> {
+    pasts.iter().filter(|past| past.edits.contains(edit)).find_map(|past| {
+        let version = &past.ancestors()[0];
+        Some(of_sibling(version.dot?, version.stamp))
+    })
 }
 
 /// Returns a short hash of the context token of a put or delete.

@@ -1,6 +1,5 @@
 //! Classifies a request for one key, once: which code serves it, and how many nodes may coordinate it at a time.
 
-use crate::base::mutant::mutant;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::request::{Basis, OPERATION_BYTES_MAX, Operation, Request};
 use crate::model::version::Kind;
@@ -32,6 +31,11 @@ pub(crate) enum Coordinators {
 }
 
 impl Class {
+    /// Returns whether this is a write whose flow runs within a round of Paxos.
+    pub(crate) fn is_checked(self) -> bool {
+        self.flow.is_some() && self.coordinators == Coordinators::One
+    }
+
     pub(crate) fn of(cluster_view: &ClusterView, entry: &KeyspaceEntry, request: &Request) -> Class {
         let (policy, operation) = (&entry.settings.policy, &request.operation);
         let (flow, is_ordered) = match (policy.kind(), operation) {
@@ -45,6 +49,8 @@ impl Class {
                 value.len() > OPERATION_BYTES_MAX
                     || cluster_view.metadata_service.checks_size(cluster_view.config, policy),
             ),
+            // The coordinator of the operations can tell whether the value has changed since a delete's read.
+            (Kind::Lattice, Operation::Delete { .. }) => (FlowKind::Lattice, true),
             (Kind::Lattice, _) => (FlowKind::Lattice, false),
             (Kind::Lww, _) => (FlowKind::Register, false),
             (Kind::Causal, _) if !operation.is_write() || !cluster_view.merges_at_write(entry) => {
@@ -56,15 +62,12 @@ impl Class {
             }
             (Kind::Causal, _) => (FlowKind::Plain, true),
         };
-        // Of two conditional writes that meet at one node, one fails.
-        let is_conditional = matches!(
-            operation,
-            Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition()
-        );
+        let is_checked = operation.is_checked();
+        if is_checked && cluster_view.metadata_service.runs_paxos(policy.kind()) {
+            return Class { flow: Some(flow), coordinators: Coordinators::One };
+        }
         // A write with a saved id may not say when it was first sent, so it must find the node that remembers that id.
-        let must_meet = is_ordered
-            || request.may_be_retry
-            || (is_conditional && !mutant!(cluster_view.config, ConditionsAnywhere));
+        let must_meet = is_ordered || request.may_be_retry || is_checked;
         Class {
             flow: Some(flow),
             coordinators: if must_meet { Coordinators::OnePerDatacenter } else { Coordinators::Any },

@@ -2,15 +2,15 @@
 
 use crate::base::id::{KeyspaceId, Millis, NodeId};
 use crate::base::mutant::mutant;
-use crate::base::ring::{PlanVersion, Primaries, ReplicaMap, Ring, Slot};
+use crate::base::ring::{Datacenter, PlanVersion, Primaries, ReplicaMap, Ring, Slot};
 use crate::cluster::membership::{MemberState, Membership};
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::placement::are_rebuilt;
 use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::config::Config;
 use crate::model::plugin::World;
-use crate::model::quorum::{Need, Requirement};
-use crate::model::request::Problem;
+use crate::model::quorum::{Need, Requirement, Scope};
+use crate::model::request::{Problem, Request};
 use crate::model::target::Target;
 use crate::model::version::{Context, KeyState, Shown};
 use crate::runtime::step::StepContext;
@@ -39,13 +39,18 @@ impl<'a> ClusterView<'a> {
 
     /// Returns which of a key's primaries a request needs, and how many.
     pub(crate) fn requirement(&self, target: &Target, need: Need) -> Requirement {
-        need.among(self.replica_map(target).read_set(target.token), self.membership.datacenter())
+        need.among(self.replica_map(target).read_set(target.token), self.local_datacenter(need))
     }
 
     /// Returns what a write needs of a second set of primaries, while its key is moving.
     pub(crate) fn second_requirement(&self, target: &Target, need: Need) -> Option<Requirement> {
         let second = self.replica_map(target).second_set(target.token)?;
-        Some(need.among_second(second, self.membership.datacenter()))
+        Some(need.among_second(second, self.local_datacenter(need)))
+    }
+
+    fn local_datacenter(&self, need: Need) -> Datacenter {
+        let other = if let Scope::LocalTo(node) = need.scope { self.ring.datacenter_of(node) } else { None };
+        other.unwrap_or_else(|| self.membership.datacenter())
     }
 
     /// Returns whether a member is in another datacenter.
@@ -70,9 +75,16 @@ impl<'a> ClusterView<'a> {
     /// Returns a key's reachable fallback replicas in the datacenters of these primaries, nearest first. They may
     /// include this node.
     pub(crate) fn reachable_fallbacks(&self, target: &Target, primaries: &[NodeId]) -> Vec<NodeId> {
+        let mut fallbacks = self.fallbacks(target, primaries);
+        fallbacks.retain(|node| self.is_reachable(*node));
+        fallbacks
+    }
+
+    /// Like [`ClusterView::reachable_fallbacks`], including the unreachable ones.
+    pub(crate) fn fallbacks(&self, target: &Target, primaries: &[NodeId]) -> Vec<NodeId> {
         let replica_map = self.replica_map(target);
         let is_beside = |node: NodeId| primaries.iter().any(|primary| !self.ring.are_remote(node, *primary));
-        let fallbacks = self.reachable(replica_map.fallbacks(target.token));
+        let fallbacks = replica_map.fallbacks(target.token).iter().copied();
         fallbacks.filter(|node| replica_map.is_fallback(*node, target.token) && is_beside(*node)).collect()
     }
 
@@ -125,16 +137,6 @@ impl<'a> ClusterView<'a> {
         self.ring.version() != PlanVersion::FIRST && !self.holds(self.config.node, target)
     }
 
-    /// Returns whether both this node and `node` use protocol version 4 or later.
-    pub(crate) fn speaks_v4(&self, node: NodeId) -> bool {
-        self.speaks(node, Protocol::V4)
-    }
-
-    /// Returns whether both this node and `node` use this protocol version or a later one.
-    pub(crate) fn speaks(&self, node: NodeId, protocol: Protocol) -> bool {
-        self.config.protocol.min(self.membership.protocol_of(node)) >= protocol
-    }
-
     /// Returns whether a node is reachable and not suspected of having failed.
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         self.is_reachable(node) && self.membership.state_of(node) == MemberState::Up
@@ -159,8 +161,7 @@ impl<'a> ClusterView<'a> {
     /// Returns whether a key's absence here proves that this node never acknowledged it. That is not so while
     /// its slot is being rebuilt (R17). A read that `is_local` asks only about its datacenter's quorums.
     pub(crate) fn has_complete_data(&self, slot: (KeyspaceId, Slot), is_local: bool) -> bool {
-        self.is_rebuilt(slot, is_local && !mutant!(self.config, RebuildWaitsForRemote))
-            || mutant!(self.config, RebuildingAnswers)
+        self.is_rebuilt(slot, is_local) || mutant!(self.config, RebuildingAnswers)
     }
 
     /// Returns whether a slot needs no rebuild or, if `is_local`, no more from this datacenter.
@@ -170,20 +171,18 @@ impl<'a> ClusterView<'a> {
             || are_rebuilt(ranges, self.metadata_service, keyspace, (slot, slot), is_local)
     }
 
+    /// Returns whether this node has recovered every vote on a key that it may have lost.
+    pub(crate) fn has_all_votes(&self, target: &Target) -> bool {
+        let (ranges, slot) = (self.membership.rebuilt_ranges.as_deref(), target.token.slot());
+        !self.membership.is_rebuilding()
+            || ranges
+                .is_some_and(|ranges| ranges.cover(target.entry.id, self.replica_map(target), slot, slot))
+    }
+
     /// Returns whether a keyspace is set to merge at write, and has a plugin that can.
     pub(crate) fn merges_at_write(&self, entry: &KeyspaceEntry) -> bool {
         let Some(plugin) = entry.settings.policy.plugin() else { return false };
         entry.settings.merge_at_write && self.metadata_service.world_of(plugin.hash) == Some(World::ThreeWay)
-    }
-
-    /// Fails while nodes may still go back to a release that cannot read a lattice with a deadline.
-    pub(crate) fn check_lattice_expiry(&self, field: &'static str) -> Result<(), Problem> {
-        if self.metadata_service.catalog().protocol() >= Protocol::V8 {
-            return Ok(());
-        }
-        let reason = "expiry in a lattice keyspace needs protocol 8; once all nodes are upgraded and none will be \
-            rolled back, run `merganser cluster finalize`";
-        Err(Problem::InvalidArgument { field, reason: reason.into() })
     }
 
     /// Fails if this node's clock may not order writes.
@@ -194,6 +193,13 @@ impl<'a> ClusterView<'a> {
     /// Fails if this node's clock may not start a time to live.
     pub(crate) fn check_clock_for_ttl(&self, ctx: &mut StepContext) -> Result<(), Problem> {
         self.membership.may_start_ttl(ctx.now).map_err(|ahead_ms| refuse_for_clock(ctx, ahead_ms))
+    }
+
+    /// Returns the wall-clock time at which a request was sent. Its way here has used up part of its timeout.
+    pub(crate) fn sent_at(&self, ctx: &StepContext, request: &Request, deadline: Millis) -> Millis {
+        let timeout_ms = request.timeout_ms.unwrap_or(ctx.config.timeout_ms).min(ctx.config.timeout_ms_max);
+        let under_way_ms = timeout_ms.saturating_sub(deadline.since(ctx.now));
+        Millis(self.membership.wall_time(ctx.now).0.saturating_sub(under_way_ms))
     }
 
     /// Encodes and signs a context as a token for clients.
@@ -212,6 +218,14 @@ impl<'a> ClusterView<'a> {
     /// Returns the context token that covers everything that a state has seen, at the wall-clock time `now`.
     pub(crate) fn context_token_for_state(&self, target: &Target, state: &KeyState, now: Millis) -> Bytes {
         self.context_token(target, &Context::of_state(state, now, target.if_ancestors(|| Shown::Unknown)))
+    }
+
+    /// Returns the time of creation for a key whose predecessor had the time `earlier`. It is later whatever the clocks say,
+    /// or 0 if no conflict log needs it.
+    pub(crate) fn creation_after(&self, target: &Target, earlier: Millis, now: Millis) -> Millis {
+        let is_needed = target.entry.settings.conflict_log_ms.is_some()
+            && self.metadata_service.catalog().protocol() >= Protocol::V11;
+        if is_needed { now.max(earlier.after(1)) } else { Millis(0) }
     }
 
     /// Verifies a client's context token and returns its context.

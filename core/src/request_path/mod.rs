@@ -10,6 +10,7 @@ mod attempt;
 mod class;
 pub(crate) mod cluster_view;
 pub(crate) mod coordinator;
+pub(crate) mod coverage;
 pub(crate) mod origin;
 pub(crate) mod reads;
 mod recheck;

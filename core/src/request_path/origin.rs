@@ -1,11 +1,9 @@
 //! The source of a request, and delivery of its outcome to a local client or to the peer that forwarded it.
 
 use crate::base::id::{ClientTicket, NodeId, OpId};
-use crate::model::catalog::Protocol;
-use crate::model::request::{Outcome, Problem, UnderReplicated, UnresolvedCause};
+use crate::model::request::{Acks, Outcome, Problem, UnderReplicated, UnresolvedCause};
 use crate::protocol::event::Effect;
 use crate::protocol::message::Message;
-use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
 
 /// Where a request came from, and so where its outcome goes.
@@ -13,14 +11,16 @@ use crate::runtime::step::StepContext;
 pub(crate) enum Origin {
     /// A client of this node. `cost` is set on admission, and `under_replicated` if the key has fewer than N
     /// primaries. `is_early` is set if the request arrived before this node had compiled the keyspace's plugin.
+    /// `was_proposed` is set if it is routed again after this node has made it part of a Paxos proposal.
     Client {
         ticket: ClientTicket,
         is_early: bool,
+        was_proposed: bool,
         cost: Option<u32>,
         under_replicated: Option<UnderReplicated>,
     },
     /// A peer that forwarded its client's request. `is_behind` is set if it used an older plan.
-    Peer { node: NodeId, op: OpId, is_behind: bool, is_early: bool, cost: Option<u32> },
+    Peer { node: NodeId, op: OpId, is_behind: bool, is_early: bool, was_proposed: bool, cost: Option<u32> },
     /// This node's own write-back (R3).
     Owner,
     /// A read for one of this node's writes.
@@ -39,29 +39,25 @@ pub(crate) enum Origin {
 
 impl Origin {
     /// Records the admitted cost, which is released when the request is answered.
-    pub(crate) fn with_cost(self, cost: u32) -> Origin {
-        let cost = Some(cost);
-        match self {
-            Origin::Client { ticket, is_early, under_replicated, .. } => {
-                Origin::Client { ticket, is_early, cost, under_replicated }
-            }
-            Origin::Peer { node, op, is_behind, is_early, .. } => {
-                Origin::Peer { node, op, is_behind, is_early, cost }
-            }
-            Origin::Owner
-            | Origin::Write
-            | Origin::Collection
-            | Origin::Scan { .. }
-            | Origin::Watch { .. }
-            | Origin::Feed { .. }
-            | Origin::ConflictLog(_) => self,
+    pub(crate) fn with_cost(mut self, admitted: u32) -> Origin {
+        if let Origin::Client { cost, .. } | Origin::Peer { cost, .. } = &mut self {
+            *cost = Some(admitted);
         }
+        self
     }
 
     /// Records that this node's plan is now newer than the one that the request was sent with.
     pub(crate) fn overtaken(mut self) -> Origin {
         if let Origin::Peer { is_behind, .. } = &mut self {
             *is_behind = true;
+        }
+        self
+    }
+
+    /// Records that a round may still choose the write, whatever happens to the request from now on.
+    pub(crate) fn proposed(mut self) -> Origin {
+        if let Origin::Client { was_proposed, .. } | Origin::Peer { was_proposed, .. } = &mut self {
+            *was_proposed = true;
         }
         self
     }
@@ -77,11 +73,19 @@ impl Origin {
 
     /// Delivers the outcome and releases the request's cost. For a scan, watch or feed, use the coordinator's
     /// `answer` instead.
-    pub(crate) fn answer(self, ctx: &mut StepContext, cluster_view: &ClusterView, mut outcome: Outcome) {
+    pub(crate) fn answer(self, ctx: &mut StepContext, mut outcome: Outcome) {
         debug_assert!(
             !matches!(self, Origin::Scan { .. } | Origin::Watch { .. } | Origin::Feed { .. }),
             "the coordinator takes this outcome"
         );
+        // Only a round that refuses a write also cancels its proposals.
+        if matches!(self, Origin::Client { was_proposed: true, .. } | Origin::Peer { was_proposed: true, .. })
+            && let Outcome::Failed(problem) = &mut outcome
+            && !matches!(problem, Problem::Changed { .. } | Problem::Uncertain { .. })
+        {
+            ctx.counters.uncertain += 1;
+            *problem = Problem::unacknowledged(None, Acks::default());
+        }
         ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
         if matches!(self, Origin::Client { is_early: true, .. } | Origin::Peer { is_early: true, .. })
             && let Outcome::Failed(Problem::Unresolved { cause, .. }) = &mut outcome
@@ -95,15 +99,6 @@ impl Origin {
                 cost
             }
             Origin::Peer { node, op, cost, .. } => {
-                if let Outcome::Failed(Problem::Uncertain { context, .. }) = &mut outcome
-                    && !cluster_view.speaks_v4(node)
-                {
-                    // The earlier release does not support a context in an uncertain reply.
-                    context.clear();
-                }
-                if !cluster_view.speaks(node, Protocol::V9) {
-                    outcome.downgrade_to_v8();
-                }
                 ctx.send(node, Message::Forwarded { op, outcome });
                 cost
             }
@@ -123,7 +118,7 @@ impl Origin {
         }
     }
 
-    pub(crate) fn refuse(self, ctx: &mut StepContext, cluster_view: &ClusterView, problem: Problem) {
-        self.answer(ctx, cluster_view, Outcome::Failed(problem));
+    pub(crate) fn refuse(self, ctx: &mut StepContext, problem: Problem) {
+        self.answer(ctx, Outcome::Failed(problem));
     }
 }

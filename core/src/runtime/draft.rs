@@ -14,7 +14,7 @@ use crate::base::mutant::mutant;
 use crate::base::ring::Primaries;
 use crate::model::plugin::PluginCall;
 use crate::model::target::Target;
-use crate::model::version::{Ballot, DotSet, FragmentValue, Fragments, KeyState, Kind, Stamp, codec};
+use crate::model::version::{DotSet, FragmentValue, Fragments, KeyState, Kind, Stamp, codec};
 use crate::protocol::event::Record;
 use crate::runtime::step::StepContext;
 use std::borrow::Cow;
@@ -90,8 +90,8 @@ pub(crate) struct Draft {
     state: Option<KeyState>,
     /// The encoded state, if cached.
     record: Option<Record>,
-    /// Whether the pending change is only the promise of an atomic key.
-    is_only_promise: bool,
+    /// Whether the pending change consists only of promises and proposals, which readers do not see.
+    is_only_vote: bool,
     /// Whether the pending change belongs in the change log. Every change sets this, so a change that readers cannot
     /// see must restore it.
     pub(crate) is_logged: bool,
@@ -106,7 +106,7 @@ impl Draft {
             phase: Phase::Unread,
             state: None,
             record: None,
-            is_only_promise: false,
+            is_only_vote: false,
             is_logged: false,
         }
     }
@@ -125,7 +125,7 @@ impl Draft {
         let Some(next) = self.phase.step(input) else {
             panic!("unexpected input {input:?} for a draft in phase {:?}", self.phase)
         };
-        (self.phase, self.is_only_promise) = (next, false);
+        (self.phase, self.is_only_vote) = (next, false);
         self.is_logged = self.is_dirty();
         let is_loaded = !matches!(next, Phase::Unread | Phase::Reading);
         assert_eq!(self.state.is_some(), is_loaded, "a draft has a state exactly while it is loaded");
@@ -179,20 +179,18 @@ impl Draft {
         self.step(Input::Change);
     }
 
-    /// Marks the promise of an atomic key as raised in place.
-    pub(crate) fn promised(&mut self) {
-        let is_only_promise = self.phase == Phase::Clean || self.is_only_promise;
-        let is_logged = self.is_logged;
+    /// Merges a state that holds only a promise or an open proposal.
+    pub(crate) fn vote(&mut self, vote: &KeyState) {
+        let (is_only_vote, is_logged) = (self.phase == Phase::Clean || self.is_only_vote, self.is_logged);
+        let reused = self.state.as_mut().expect("a replica votes on a loaded draft").sync(vote);
+        debug_assert!(reused.is_empty(), "a vote has no versions");
         self.changed(None);
-        (self.is_only_promise, self.is_logged) = (is_only_promise, is_logged);
+        (self.is_only_vote, self.is_logged) = (is_only_vote, is_logged);
     }
 
-    /// Returns the promise of an atomic key, if nothing else has changed.
-    pub(crate) fn only_promise(&self) -> Option<Ballot> {
-        match &self.state {
-            Some(KeyState::Atomic(acceptor)) if self.is_only_promise => Some(acceptor.promised),
-            _ => None,
-        }
+    /// Returns whether only votes have changed the state.
+    pub(crate) fn is_only_vote(&self) -> bool {
+        self.is_only_vote
     }
 
     /// Replaces the state.

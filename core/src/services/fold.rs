@@ -46,11 +46,11 @@ pub fn newer_wins(storage_key: &[u8], newer_head: &Bytes, older_head: &Bytes) ->
 pub const EXPIRED_STORED_MS: u64 = 3_600_000;
 
 /// Returns the time from which a record's body can be dropped because all its values expired long ago, and
-/// the head to store then. Returns `None` if it has no values, or one that never expires.
+/// the head to store then. Returns `None` if it has no values, one that never expires, or an open proposal.
 pub fn expiry(storage_key: &[u8], head: &Bytes) -> Option<(Millis, Bytes)> {
     storage_key::slot_of(storage_key)?;
     let mut state = codec::outline(head).ok()?;
-    let at = state.values_expire_at()?;
+    let at = state.values_expire_at().filter(|_| state.open_proposal().is_none())?;
     let is_dropped = state.drop_expired(at.after(EXPIRED_KEPT_MS));
     is_dropped.then(|| (at.after(EXPIRED_STORED_MS), codec::record(&state).head))
 }
@@ -102,7 +102,7 @@ mod tests {
     use crate::base::id::{ActorId, Dot, KeyspaceId, NodeId};
     use crate::model::version::{Content, DotSet, KeyState, Register, RequestMark, Siblings, Stamp, Version};
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Returns a random register. There are few timestamps and dots, so that they often collide. The dot
     /// determines the version, except that an expired value may have been dropped.
@@ -126,6 +126,7 @@ mod tests {
             request: kind.is_multiple_of(2).then_some(RequestMark([kind as u8; 16])),
             receipt: None,
             expires_at,
+            created: Millis(0),
             ancestry: None,
         };
         Register::of(dot, version)
@@ -176,6 +177,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: expires_at.map(Millis),
+            created: Millis(0),
             ancestry: None,
         };
         for (expiries, expected) in [

@@ -48,8 +48,7 @@ func countSale(ctx context.Context, db *merganser.Client, item string) error {
 }
 
 func confirm(ctx context.Context, err error) error {
-	var uncertain *merganser.UncertainError
-	if errors.As(err, &uncertain) {
+	if uncertain, ok := errors.AsType[*merganser.UncertainError](err); ok {
 		// The write may have used up the deadline of ctx. Without one, the client's timeout applies.
 		_, err = uncertain.Retry(context.WithoutCancel(ctx))
 	}

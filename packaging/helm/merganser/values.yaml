@@ -50,6 +50,7 @@ storage:
   # The default class if empty.
   className: ""
 
+# A node sizes its cache by its memory limit. Without one, the cache has 128 MiB.
 resources: {}
 
 # Additional configuration settings (`merganser serve --keys`), such as {"limits.timeout_ms": 500, "log.format": json}.

@@ -9,7 +9,7 @@ use crate::load::malformed;
 /// Rejects a function that is too large, or that would cost more to compile than its size suggests.
 pub(super) fn check(body: &FunctionBody<'_>) -> Result<(), Error> {
     let range = body.range();
-    within("bytes in one function", range.len() as u64, bounds::BODY_BYTES)?;
+    within("bytes in one function", range.end - range.start, bounds::BODY_BYTES)?;
     let mut locals = 0_u64;
     for group in body.get_locals_reader().map_err(malformed)? {
         locals = locals.saturating_add(u64::from(group.map_err(malformed)?.0));

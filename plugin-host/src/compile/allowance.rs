@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::{built_in, built_in_of_0_1_0};
+use crate::{BuiltIn, built_in_of_0_1_0, embedded};
 
 const MIB: u64 = 1 << 20;
 
@@ -45,7 +45,8 @@ impl Allowance {
 
 /// Returns whether this module is built into this release or release 0.1.0.
 pub(super) fn is_built_in(wasm: &[u8]) -> bool {
-    built_in().iter().chain(&built_in_of_0_1_0()).any(|plugin| plugin.wasm == wasm)
+    let is_same = |plugin: &BuiltIn| plugin.wasm == wasm;
+    embedded().any(is_same) || built_in_of_0_1_0().iter().any(is_same)
 }
 
 #[cfg(test)]
@@ -57,6 +58,6 @@ mod tests {
         let of = |size: usize| Allowance::of(&vec![0; size]);
         assert_eq!(of(0), Allowance { cpu_s: 10, memory_bytes: 256 * MIB });
         assert_eq!(of(4 << 20), Allowance { cpu_s: 70, memory_bytes: 384 * MIB });
-        assert_eq!(Allowance::of(built_in()[0].wasm).cpu_s, BUILT_IN_CPU_S);
+        assert_eq!(Allowance::of(crate::built_in()[0].wasm).cpu_s, BUILT_IN_CPU_S);
     }
 }

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use wasmtime::component::Linker;
 use wasmtime::{Engine, Store};
 
-use crate::built_in::{Convention, built_in};
+use crate::built_in::{embedded, find_embedded};
 use crate::call::{Answer, Call, Failure, Stats};
 use crate::compile::{Cache, Compiler, Priority};
 use crate::engine::{self, Size, Slots, Watchdog};
@@ -179,10 +179,9 @@ impl Host {
         let started = Instant::now();
         // Keep the marker until `describe` returns: loading native code and the first call can also crash the
         // process. A built-in module is trusted, and must not take the blame for a kill or for a concurrent load.
-        let is_uploaded = built_in().iter().all(|plugin| plugin.hash != hash);
+        let is_uploaded = find_embedded(hash).is_none();
         let _mark = self.cache.as_ref().filter(|_| is_uploaded).map(|cache| cache.mark(&hash)).transpose()?;
-        let mut compiled = self.compiled(&hash, wasm, priority)?;
-        compiled.exports.convention = Convention::of(&hash);
+        let compiled = self.compiled(&hash, wasm, priority)?;
         let compile_ms = started.elapsed().as_millis() as u64;
 
         let (description, _) = self.run(&hash, &compiled, Purpose::Other, 1, 0, |running| running.describe());
@@ -243,7 +242,7 @@ impl Host {
         wasm: &[u8],
         priority: Priority,
     ) -> Result<Vec<u8>, Error> {
-        let built_ins: BTreeSet<PluginHash> = built_in().iter().map(|plugin| plugin.hash).collect();
+        let built_ins: BTreeSet<PluginHash> = embedded().map(|plugin| plugin.hash).collect();
         let dir = self.shared_dir.as_deref().filter(|_| built_ins.contains(hash));
         // A directory that cannot be opened only costs a compilation.
         let Some(Ok(common)) = dir.map(crate::compile::shared::open) else {
@@ -293,7 +292,7 @@ impl Host {
     /// Returns whether a plugin takes operations but lacks the `attempts` interface, or `None` if it is neither
     /// built in nor loaded.
     pub fn ignores_attempts(&self, plugin: &PluginHash) -> Option<bool> {
-        let (world, has_attempts) = match built_in().iter().find(|known| known.hash == *plugin) {
+        let (world, has_attempts) = match find_embedded(*plugin) {
             Some(known) => (known.world, known.has_attempts),
             None => self.find(plugin).map(|it| (it.loaded.world, it.compiled.exports.has_attempts()))?,
         };

@@ -4,7 +4,7 @@ use std::fs::{File, TryLockError};
 use std::path::Path;
 
 use super::Host;
-use crate::built_in::{BuiltIn, built_in};
+use crate::built_in::{BuiltIn, embedded};
 use crate::compile::{Priority, shared};
 use crate::error::Error;
 
@@ -36,7 +36,7 @@ impl Host {
             return Ok(false);
         }
         // Whoever adds code there removes that of other releases.
-        common.keep(engine, &built_in().iter().map(|plugin| plugin.hash).collect());
+        common.keep(engine, &embedded().map(|plugin| plugin.hash).collect());
         let native = compile()?;
         common.put(engine, hash, &native);
         cache.put(engine, hash, &native);

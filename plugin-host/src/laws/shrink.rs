@@ -169,7 +169,7 @@ impl Shrinker<'_> {
     fn simplify(&mut self, at: usize) {
         let length = self.case.contents()[at].len();
         for index in (0..length).filter(|_| length <= SIMPLIFIED_BYTES_MAX) {
-            for plain in [b'a', b'0'] {
+            for plain in *b"a0" {
                 self.attempt(|case| {
                     let content = case.contents().swap_remove(at);
                     if !b"ab01".contains(&content[index]) {

@@ -56,6 +56,19 @@ fn wasi_gives_fixed_answers_and_the_log_is_still_imported() {
 }
 
 #[test]
+fn a_stored_module_may_have_names_out_of_order() {
+    use wasm_encoder::{NameMap, NameSection, Section};
+    let (mut functions, mut names) = (NameMap::new(), NameSection::new());
+    functions.append(1, "second");
+    functions.append(0, "first");
+    names.functions(&functions);
+    let mut stored = prepare(&module("", "")).unwrap();
+    names.append_to(&mut stored);
+    let loaded = Host::new(Limits::default()).unwrap().load(&stored).unwrap();
+    assert_eq!(loaded.description.budget, 7);
+}
+
+#[test]
 fn waiting_traps() {
     let body = "(drop (call $poll_oneoff (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0)))";
     let failure = generated(&module(&import("poll_oneoff", "i32 i32 i32 i32"), body)).unwrap_err();

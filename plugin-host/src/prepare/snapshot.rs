@@ -148,7 +148,7 @@ impl Snapshot {
 /// Copies a section unchanged, and returns its id.
 fn copy(payload: &Payload<'_>, from: &[u8], to: &mut Module) -> Option<u8> {
     let (id, range) = payload.as_section()?;
-    to.section(&RawSection { id, data: from.get(range)? });
+    to.section(&RawSection { id, data: from.get(range.start as usize..range.end as usize)? });
     Some(id)
 }
 

@@ -4,11 +4,15 @@ use std::convert::Infallible;
 
 use wasm_encoder::reencode::{self, Reencode, utils};
 use wasm_encoder::{
-    BlockType, CodeSection, Function, FunctionSection, ImportSection, MemArg, Module, ValType,
+    BlockType, CodeSection, Function, FunctionSection, ImportSection, MemArg, MemArgTarget, Module,
+    NameSection, ValType,
 };
 use wasmparser::{
-    CodeSectionReader, FunctionSectionReader, Import, ImportSectionReader, Parser, Payload, TypeRef,
+    CodeSectionReader, FunctionSectionReader, Import, ImportSectionReader, NameSectionReader, Parser,
+    Payload, TypeRef,
 };
+
+use crate::function_names;
 
 pub(super) const WASI: &str = "wasi_snapshot_preview1";
 
@@ -17,7 +21,7 @@ const NANOSECONDS: i64 = 946_684_800_000_000_000;
 /// The error number of a bad file descriptor.
 const EBADF: i32 = 8;
 /// An access of any alignment to the module's memory.
-const MEMORY: MemArg = MemArg { offset: 0, align: 0, memory_index: 0 };
+const MEMORY: MemArg = MemArg { offset: 0, align: 0, target: MemArgTarget::Memory(0), ordering: None };
 
 type Outcome<T> = Result<T, reencode::Error<Infallible>>;
 
@@ -52,12 +56,22 @@ struct Stubber<'a> {
     stubbed: Vec<Import<'a>>,
 }
 
+impl Stubber<'_> {
+    fn new_index(&self, function: u32) -> u32 {
+        let moved = self.former_indices.iter().position(|former| *former == function);
+        moved.map_or(function, |index| index as u32)
+    }
+}
+
 impl Reencode for Stubber<'_> {
     type Error = Infallible;
 
     fn function_index(&mut self, function: u32) -> Outcome<u32> {
-        let moved = self.former_indices.iter().position(|former| *former == function);
-        Ok(moved.map_or(function, |index| index as u32))
+        Ok(self.new_index(function))
+    }
+
+    fn custom_name_section(&mut self, section: NameSectionReader<'_>) -> Outcome<NameSection> {
+        Ok(function_names::sorted(section, |function| self.new_index(function)))
     }
 
     fn parse_import_section(

@@ -2,10 +2,9 @@
 
 #include "merganser.h"
 
-_Static_assert(sizeof(mg_sibling) == 48 && sizeof(mg_base) == 24, "plugins are compiled for wasm32");
+static_assert(sizeof(mg_sibling) == 48 && sizeof(mg_base) == 24, "plugins are compiled for wasm32");
 
-#define PAGE_SIZE 65536
-#define ALIGNMENT 16
+static constexpr size_t PAGE_SIZE = 65536, ALIGNMENT = 16;
 
 // The linker puts this symbol after the stack and the static data.
 extern uint8_t __heap_base[];
@@ -83,9 +82,8 @@ size_t strlen(const char *text) {
 }
 
 // The node allocates its arguments here. It never resizes them, because its strings are already UTF-8.
-__attribute__((export_name("cabi_realloc"))) void *mg_export_realloc(void *old, size_t old_size, size_t alignment,
-                                                                     size_t size) {
-    (void)old, (void)old_size, (void)alignment;
+__attribute__((export_name("cabi_realloc"))) void *mg_export_realloc(
+    [[maybe_unused]] void *old, [[maybe_unused]] size_t old_size, [[maybe_unused]] size_t alignment, size_t size) {
     return mg_alloc(size, 1);
 }
 

@@ -10,7 +10,6 @@
 #ifndef MERGANSER_H
 #define MERGANSER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,7 @@ void *mg_alloc(size_t count, size_t size) { return calloc(count, size); }
 
 static int failures;
 
-// Checks that the first `size` bytes of `json` are encoded as `expected`, or rejected if that is NULL.
+// Checks that the first `size` bytes of `json` are encoded as `expected`, or rejected if that is nullptr.
 static void check(const char *json, size_t size, const char *expected) {
     items cart;
     const char *error = items_parse((mg_bytes){memcpy(mg_alloc(size, 1), json, size), size}, &cart);
@@ -35,13 +35,13 @@ int main(void) {
     for (size_t i = 0; i < sizeof CARTS / sizeof *CARTS; i++) {
         size_t size = strlen(CARTS[i][0]);
         check(CARTS[i][0], size, CARTS[i][1]);
-        while (size--) check(CARTS[i][0], size, NULL);
+        while (size--) check(CARTS[i][0], size, nullptr);
     }
     static const char *const OTHERS[] = {
         "null", "[]", "{}x", "{\"a\":1,}", "{\"a\":null}", "{\"a\":-1}", "{\"a\":01}", "{\"a\":1.0}",
         "{\"a\":4294967296}", "{\"\n\":1}", "{\"\\x\":1}", "{\"\xff\":1}", "{\"\xc0\x80\":1}", "{\"\\ud83d\":1}",
         "{\"\\ude00\\ud83d\":1}",
     };
-    for (size_t i = 0; i < sizeof OTHERS / sizeof *OTHERS; i++) check(OTHERS[i], strlen(OTHERS[i]), NULL);
+    for (size_t i = 0; i < sizeof OTHERS / sizeof *OTHERS; i++) check(OTHERS[i], strlen(OTHERS[i]), nullptr);
     return failures > 0;
 }

@@ -32,9 +32,7 @@ export function decodeText(bytes) {
  * @returns {Uint8Array}
  */
 export function encodeText(text) {
-  const binary = toBinary(text);
-  // QuickJS has `fromBase64`, and Node.js has it from version 25.
-  return Uint8Array.fromBase64?.(btoa(binary)) ?? Uint8Array.from(binary, (byte) => byte.charCodeAt(0));
+  return Uint8Array.fromBase64(btoa(toBinary(text)));
 }
 
 /**

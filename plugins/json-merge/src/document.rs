@@ -101,11 +101,6 @@ impl<'a> Value<'a> {
         self.children().find(|member| member.name() == name.as_bytes())
     }
 
-    /// Returns the member with this name, if it is a string or a number.
-    pub(crate) fn id(self, name: &str) -> Option<Value<'a>> {
-        self.member(name).filter(|id| matches!(id.kind(), Kind::String | Kind::Number))
-    }
-
     /// Returns the name of a member, without quotes and escapes.
     pub(crate) fn name(self) -> Cow<'a, [u8]> {
         decode(self.slice(self.node().name_start, self.node().name_end))
@@ -138,6 +133,15 @@ impl<'a> Value<'a> {
     /// Returns bytes that are equal for exactly those values that differ only in spelling and member order.
     pub(crate) fn meaning(self) -> Vec<u8> {
         self.meaning_without(&|_| false)
+    }
+
+    /// Returns the meaning of a member, followed by its name.
+    pub(crate) fn named_meaning(self) -> Vec<u8> {
+        let name = self.name();
+        let mut out = Vec::with_capacity(self.text().len() + 16 + name.len());
+        self.write_meaning(&|_| false, &mut out);
+        out.extend_from_slice(&name);
+        out
     }
 
     /// Returns the meaning that the value would have without some array elements, at any depth.

@@ -80,7 +80,7 @@ pub(crate) fn align<'a>(versions: Versions<'a>, identity: Identity<'_>) -> Optio
             rows.push(row(Some(in_base), None, None));
         }
     }
-    Some(Aligned { rows, order, has_namesakes: false })
+    Some(Aligned { rows, order, has_namesakes: false, is_guessed: false })
 }
 
 /// Returns the items of a container, with distinct keys. A value of another kind has none.

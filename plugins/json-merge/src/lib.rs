@@ -10,6 +10,7 @@
 
 mod document;
 mod generate;
+mod identifier;
 mod items;
 #[cfg(test)]
 mod lib_test;
@@ -20,6 +21,8 @@ mod number;
 mod parse;
 #[cfg(test)]
 mod random_moves_test;
+#[cfg(test)]
+mod random_repeats_test;
 mod rows;
 mod rules;
 mod sequence;

@@ -344,6 +344,150 @@ fn tuples_stay_whole() {
 }
 
 #[test]
+fn an_equal_removal_among_repeats_applies_once() {
+    check(
+        "'':'unresolved'",
+        "['ada','ben','ben','cy'] | ['ada','ben','cy'] | ['dee','ben','cy'] | ['dee','ben','cy'] | =
+         ['ada','ben','ben','cy'] | ['ada','ben','dee'] | ['ada','ben','cy'] | ['ada','ben','dee'] | =
+         ['a',[1],[1],'b'] | ['a',[1],'b','c'] | ['x',[1],'b'] | ['x',[1],'b','c'] | =
+         ['a','x','a'] | ['x','a'] | ['a','x'] | ['x'] |",
+    );
+}
+
+#[test]
+fn a_copy_that_matters_is_reported() {
+    let rows = "['a','a'] | ['a'] | ['a','x','a']";
+    check("", &format!("{rows} | ['a','x'] | !"));
+    check(
+        "'':'unresolved'",
+        &format!("{rows} | conflict at '': the changes to the array can be read in several ways"),
+    );
+    check(
+        "",
+        "['a','b'] | ['x'] | ['a','y','b'] | ['x','y'] | !
+         ['a','a','b'] | ['a','b'] | ['a','a','b','c'] | ['a','b','c'] |",
+    );
+}
+
+#[test]
+fn long_arrays_with_repeats_are_exact_or_reported() {
+    let middle: String = (0..5000).map(|n| format!("'{n}',")).collect();
+    let versions = [
+        ("'a','b','b',", "'b','b','c'"),
+        ("'a','b',", "'b','d'"),
+        ("'x','b',", "'b','c'"),
+        ("'x','b',", "'b','d'"),
+    ];
+    check("", &format!("{} | =", versions.map(|(head, tail)| format!("[{head}{middle}{tail}]")).join("|")));
+
+    // These have too many readings to weigh.
+    let mut choices = Choices::new(&[]);
+    let [old, earlier, later] =
+        [300, 301, 302].map(|length| format!("{:?}", Vec::from_iter((0..length).map(|_| choices.below(4)))));
+    assert!(merge("", base(old), &earlier, &later).starts_with('['));
+    assert_eq!(reported().split(' ').next(), Some("!"));
+}
+
+#[test]
+fn slots_stay_in_place() {
+    check(
+        "",
+        "['ada',null,null,null] | [null,null,null,'ada'] | ['ada',null,'ben',null] | [null,null,'ben','ada'] | !
+         ['on','off','on','on'] | ['on','on','off','on'] | ['on','off','on','off'] | ['on','on','off','off'] | !
+         [{'id':1},null,null] | [null,null,{'id':1}] | [{'id':1},{'id':2},null] | [null,{'id':2},{'id':1}] | !
+         [null,null,null] | ['ada',null,null] | [null,null,'ada'] | ['ada',null,'ada'] |
+         ['on','off','on'] | ['off','off','on'] | ['on','on','on'] | ['off','on','on'] |
+         [[null],[null]] | [['x'],[null]] | [[null],['o']] | [['x'],['o']] |
+         [null,null] | ['ada',null] | ['ben',null] | ['ben',null] | !/0
+         ['ada',null,null] | [null,'ada',null] | [null,null,'ada'] | [null,'ada','ada'] | ! =/0",
+    );
+    check("", "['a','a','b','c'] | ['a','b','c','d'] | ['a','a','b','x'] | ['a','b','x','d'] | !");
+    check("'':'sequence'", "['a','a','b','c'] | ['a','b','c','d'] | ['a','a','b','x'] | ['a','b','x','d'] |");
+}
+
+#[test]
+fn ids_are_known_under_their_usual_names() {
+    let rows = "[{#:'u1','name':'Sam','role':'viewer'}] | [{#:'u2','name':'Sam','role':'viewer'}] | [{#:'u1','name':'Sam','role':'owner'}] | [{#:'u1','name':'Sam','role':'owner'},{#:'u2','name':'Sam','role':'viewer'}] | !/0
+        [{#:'u1','name':'Sam'}] | [{#:'u1','name':'Kim'}] | [{#:'u1','name':'Lee'}] | [{#:'u1','name':'Lee'}] | !/0/name
+        {'x':[{#:'u1'}]} | {'y':[{#:'u1'}]} | {'x':[{#:'u1','n':1}]} | {'y':[{#:'u1','n':1}]} |";
+    for name in ["id", "_id", "Id", "ID", "@id", "uuid", "UUID", "guid", "ulid"] {
+        check("", &rows.replace('#', &format!("'{name}'")));
+    }
+    check("", &rows.replace("#:'u1'", "'_id':{'$oid':1}").replace("#:'u2'", "'_id':{'$oid':2}"));
+    for name in ["'key'", "'_key'", "'Key'"] {
+        check("", &rows.rsplit_once('\n').unwrap().0.replace('#', name));
+    }
+}
+
+#[test]
+fn a_wrapped_id_is_followed() {
+    let row = "{'c':[#],'d':[],'e':[]} | {'c':[],'d':[#],'e':[]} | {'c':[],'d':[],'e':[#]} | {'c':[],'d':[],'e':[#]} | !/e/0";
+    check("", &row.replace('#', "{'_id':{'$oid':'65a1'},'text':'Pack'}"));
+}
+
+#[test]
+fn a_member_that_may_name_an_owner_unites_nothing() {
+    let rows = "[{'name':'a',#:7,'mode':'600'}] | [{'name':'b',#:7,'mode':'600'}] | [{'name':'a',#:7,'mode':'666'}] | [{'name':'a',#:7,'mode':'666'},{'name':'b',#:7,'mode':'600'}] | !/0
+        [] | [{#:'bo','text':'one'}] | [{#:'bo','image':'x'}] | [{#:'bo','text':'one'},{#:'bo','image':'x'}] |
+        [] | [{#:'bo','text':'one'}] | [{#:'bo','text':'two'}] | [{#:'bo','text':'one'},{#:'bo','text':'two'}] |
+        [{#:7,'name':'a'},{#:7,'name':'b'}] | [{#:7,'name':'a','x':1},{#:7,'name':'b'}] | [{#:7,'name':'a','y':1},{#:7,'name':'b'}] | [{#:7,'name':'a','x':1,'y':1},{#:7,'name':'b'}] |
+        [{#:1,'name':'Sam'}] | [{#:2,'name':'Sam'}] | [{#:1,'name':'Sam','n':1}] | [{#:2,'name':'Sam','n':1}] | !/0
+        [{#:1,'name':'Sam'},null,null] | [{#:2,'name':'Sam'},null,null] | [{#:1,'name':'Sam','n':1},null,null] | [{#:2,'name':'Sam','n':1},null,null] | !/0
+        [{#:1,'a':1,'b':1}] | [{#:1,'a':2,'b':2}] | [{#:1,'a':3,'b':3}] | [{#:1,'a':2,'b':2},{#:1,'a':3,'b':3}] | ! =";
+    for name in ["uid", "objectId", "object_id", "identifier", "pk", "oid", "rowid", "userid", "userId"] {
+        check("", &rows.replace('#', &format!("'{name}'")));
+    }
+}
+
+#[test]
+fn unsaved_records_stay_apart() {
+    for id in ["'ID':0", "'_id':''", "'uuid':null", "'_key':''"] {
+        check("", &"[] | [{#,'a':1}] | [{#,'a':2}] | [{#,'a':1},{#,'a':2}] |".replace('#', id));
+    }
+}
+
+#[test]
+fn seats_need_no_repeat() {
+    let rows = "[_,A,B,C] | [_,E,D,C] | [F,A,B,_] | [F,E,D,_] |
+        [A,_] | [A,B] | [A,C] | [A,C] | !/1
+        [A,_,_] | [A,B,_] | [A,C,_] | [A,C,_] | !/1
+        [A,_] | [B,_] | [A,C] | [B,C] |";
+    let rows = "ABCDEF"
+        .chars()
+        .fold(rows.to_owned(), |rows, it| rows.replace(it, &format!("{{'id':'{it}','{it}':1}}")));
+    for free in ["null", "''", "{}"] {
+        check("", &rows.replace('_', free));
+    }
+}
+
+#[test]
+fn a_removed_object_in_another_seat_is_reported() {
+    check("", "[null,{'id':1}] | [{'id':1},'x'] | [null,'x'] | [{'id':1},'x'] | ! =/1");
+}
+
+#[test]
+fn a_short_shift_may_be_a_change_of_slots() {
+    check(
+        "",
+        "['a','b','c'] | ['b','c','d'] | ['a','x','c'] | ['x','c','d'] | !
+         ['a','b','c'] | ['b','a','c'] | ['a','x','c'] | ['x','a','c'] | !
+         ['a','b','c','d','e'] | ['b','c','d','e','f'] | ['a','b','x','d','e'] | ['b','x','d','e','f'] |",
+    );
+}
+
+#[test]
+fn a_member_that_may_be_an_id_makes_a_label_a_guess() {
+    check(
+        "",
+        "[{'userId':1,'name':'Sam'}] | [{'userId':2,'name':'Sam'}] | [{'userId':1,'name':'Sam','n':1}] | [{'userId':2,'name':'Sam','n':1}] | !/0
+         [{'user_id':1,'name':'Sam'}] | [{'user_id':1,'name':'Kim'}] | [{'user_id':1,'name':'Lee'}] | [{'user_id':1,'name':'Kim'},{'user_id':1,'name':'Lee'}] | ! =
+         [{'id':1,'uuid':'a'}] | [{'id':1,'uuid':'b'}] | [{'id':1,'uuid':'a','n':1}] | [{'id':1,'uuid':'b','n':1}] | !/0
+         [{'id':1,'userId':1}] | [{'id':1,'userId':2}] | [{'id':1,'userId':1,'n':1}] | [{'id':1,'userId':2,'n':1}] |
+         [{'name':'a','paid':1}] | [{'name':'a','paid':2}] | [{'name':'a','paid':1,'n':1}] | [{'name':'a','paid':2,'n':1}] |",
+    );
+}
+
+#[test]
 fn a_union_never_picks_between_values() {
     let union =
         |earlier, later| merge(r#"{"lost":"union","rules":{"/s":"set"}}"#, Base::Lost, earlier, later);

@@ -13,7 +13,7 @@ use crate::items::{Identity, align};
 use crate::parse::{DEPTH_MAX, parse};
 use crate::rows::{Aligned, EARLIER, LATER, Mark, Order, Row, Versions, same_text};
 use crate::rules::{Arrays, Edits, Removals, Rules, Scope};
-use crate::sequence::{self, TooMuchWork, Work};
+use crate::sequence::{self, Layout, TooMuchWork, Work};
 use crate::transfers::{Changes, Transfers};
 
 /// The host keeps no more paths of a list, and no more bytes of a path.
@@ -193,6 +193,7 @@ impl<'a> Merger<'a> {
             Mark::Guessed => {
                 self.discard(value, scope, "both sides changed an element that nothing identifies")?
             }
+            Mark::Rivals => return self.choose(row.versions, scope).map(Plan::Whole),
             Mark::MoveDiscarded => {
                 self.discard(value, scope, "the moves of both sides exclude each other")?
             }
@@ -239,6 +240,9 @@ impl<'a> Merger<'a> {
             Order::Coinciding => self.note(Overlap::Coincided, versions.later),
             Order::Unchanged | Order::Independent => {}
         }
+        if aligned.is_guessed {
+            self.discard(versions.later, scope, "the changes to the array can be read in several ways")?;
+        }
         if aligned.has_namesakes {
             self.note(Overlap::Coincided, versions.later);
         }
@@ -258,20 +262,23 @@ impl<'a> Merger<'a> {
                         Err(format!("the rule by-key:{field} needs a different \"{field}\" in every element"))
                     }
                     Some(aligned) if aligned.order == Order::Unchanged && !has_transfers => Ok(Some(aligned)),
-                    Some(_) => self.align_sequence(versions, Some(field)).map(Some),
+                    Some(_) => self.align_sequence(versions, Layout::List(Some(field))).map(Some),
                 },
                 Arrays::Value => Ok(None),
                 // Without the base, an edited element would appear in both of its versions.
                 _ if self.is_lost => Ok(None),
                 Arrays::Inferred if !has_transfers && sequence::is_tuple(versions) => Ok(None),
-                Arrays::Inferred | Arrays::Sequence => self.align_sequence(versions, None).map(Some),
+                Arrays::Inferred => {
+                    self.align_sequence(versions, Layout::Unknown { has_transfers }).map(Some)
+                }
+                Arrays::Sequence => self.align_sequence(versions, Layout::List(None)).map(Some),
             },
             _ => Ok(None),
         }
     }
 
-    fn align_sequence(&mut self, versions: Versions<'a>, field: Option<&str>) -> Result<Aligned<'a>, String> {
-        sequence::align(versions, field, &mut self.work).map_err(|TooMuchWork| {
+    fn align_sequence(&mut self, versions: Versions<'a>, layout: Layout<'_>) -> Result<Aligned<'a>, String> {
+        sequence::align(versions, layout, &mut self.work).map_err(|TooMuchWork| {
             "the versions of the array are too long and too different to match their elements; \
              elements with a unique \"id\" need less work"
                 .into()

@@ -33,6 +33,8 @@ pub(crate) enum Mark {
     None,
     /// Both sides changed it, and one may instead have replaced it with another element.
     Guessed,
+    /// The sides put different objects into one slot, so their members must not be mixed.
+    Rivals,
     /// Both sides added it, at different places of the array.
     AddedApart,
     /// One side moved it within the array, and the other removed it.
@@ -53,6 +55,8 @@ pub(crate) struct Aligned<'a> {
     pub(crate) order: Order,
     /// The sides added different elements with the same `key` or `name`, which all stay.
     pub(crate) has_namesakes: bool,
+    /// The versions can be read in another way, which gives another result.
+    pub(crate) is_guessed: bool,
 }
 
 /// How the moves that the two sides made within a container relate.

@@ -35,7 +35,7 @@ pub(crate) enum Removals {
 
 /// How an array is merged.
 pub(crate) enum Arrays {
-    /// As a sequence, unless it looks like a tuple.
+    /// As a sequence, unless it looks like a tuple or like slots.
     Inferred,
     Sequence,
     Value,
@@ -106,14 +106,14 @@ impl Rules {
         Ok(())
     }
 
-    /// Returns the names of the members that hold an id at some path.
-    pub(crate) fn id_fields(&self) -> Vec<&str> {
-        let mut fields = vec!["id"];
+    /// Returns the members that hold an id at some path. `None` stands for the usual names.
+    pub(crate) fn id_fields(&self) -> Vec<Option<&str>> {
+        let mut fields = vec![None];
         for rule in &self.rules {
             if let Some(Arrays::ByKey(field)) = &rule.arrays
-                && !fields.contains(&field.as_str())
+                && !fields.contains(&Some(field.as_str()))
             {
-                fields.push(field);
+                fields.push(Some(field));
             }
         }
         fields

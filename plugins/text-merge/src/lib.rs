@@ -1,13 +1,18 @@
 //! A three-way merge of texts, line by line, like `diff3`.
 //!
-//! A text is any bytes without NUL. Edits of different lines all apply, even if the lines are adjacent. Edits
-//! that overlap are unresolved, unless the plugin configuration is `{"overlap":"latest"}`, which keeps the later
-//! sibling's lines, or `{"overlap":"both"}`, which keeps the earlier sibling's and then the later one's.
+//! A text is any bytes without NUL. Edits overlap unless a line that both sides kept lies between them, or both only
+//! remove lines. An edit among repeated lines spans all that it may concern. Edits that overlap are unresolved,
+//! unless the plugin configuration is `{"overlap":"latest"}`, which keeps the later sibling's lines, or
+//! `{"overlap":"both"}`, which keeps the earlier sibling's and then the later one's.
 //! The report names each overlap by its first line in the base, such as `line 7`.
 
+mod align;
+mod edit;
 #[cfg(test)]
 mod lib_test;
 mod merge;
+#[cfg(test)]
+mod random_actions_test;
 mod text;
 
 use merganser_plugin_sdk::testing::Choices;
@@ -15,7 +20,7 @@ use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Report, Sibling, ThreeWay, 
 use serde_json::{Map, Value};
 
 use crate::merge::Overlap;
-use crate::text::{BYTE_ORDER_MARK, Text};
+use crate::text::BYTE_ORDER_MARK;
 
 /// The largest value that a keyspace stores.
 const VALUE_BYTES_MAX: usize = 1 << 20;
@@ -120,7 +125,7 @@ fn merged(
             Overlap::Both => Ok(earlier.or(later).map(Vec::from)),
         };
     };
-    let texts = [Text::parse(base.value().unwrap_or_default())?, Text::parse(earlier)?, Text::parse(later)?];
+    let texts = text::read([base.value().unwrap_or_default(), earlier, later])?;
     let merged = text::write(&merge::lines(&texts, overlap, report)?, &texts);
     if merged.len() > VALUE_BYTES_MAX {
         return Err(format!(

@@ -5,7 +5,7 @@ use super::*;
 use crate::text::LINES_MAX;
 
 /// Merges in both orders, and returns the answer as text. A side that is `deleted` is a tombstone.
-fn merge(overlap: &str, base: Base, earlier: &str, later: &str) -> String {
+pub(crate) fn merge(overlap: &str, base: Base, earlier: &str, later: &str) -> String {
     let side = |n, value: &str| if value == "deleted" { tombstone(n, n) } else { sibling(n, n, value) };
     let key = KeyInfo { config: format!(r#"{{"overlap":"{overlap}"}}"#).into(), ..key("k") };
     let verdict = TextMerge::merge(&key, &base, &side(1, earlier), &side(2, later));
@@ -23,12 +23,10 @@ fn lines(letters: &str) -> String {
 }
 
 #[test]
-fn edits_of_different_lines_all_apply() {
+fn edits_that_are_apart_all_apply() {
     for [old, earlier, later, result] in [
-        ["abc", "ac", "abC", "aC"],
+        ["abcd", "acd", "abcD", "acD"],
         ["abcde", "Abcde", "abcdEf", "AbcdEf"],
-        ["ab", "axb", "aB", "axB"],
-        ["ab", "aB", "abx", "aBx"],
         ["ab", "xab", "aby", "xaby"],
         ["abc", "aXc", "aXcd", "aXcd"],
         ["aaabc", "aabc", "aabC", "aabC"],
@@ -42,11 +40,14 @@ fn edits_of_different_lines_all_apply() {
 fn overlapping_edits_follow_the_configuration() {
     for ([old, earlier, later], line, latest, both) in [
         (["abcde", "aXcdE", "aYcde"], 2, "aYcdE", "aXYcdE"),
+        (["abc", "ac", "abC"], 2, "abC", "acbC"),
         (["ab", "axb", "ayb"], 2, "ayb", "axyb"),
         (["abc", "aBc", "ac"], 2, "ac", "aBc"),
         (["abcd", "abxcd", "ad"], 2, "ad", "abxcd"),
         (["ab", "apxqb", "apyqb"], 2, "apyqb", "apxyqb"),
         (["ab", "axb", "Axb"], 1, "Axb", "aAxb"),
+        (["ab", "axb", "aB"], 2, "aB", "axbB"),
+        (["ab", "aB", "abx"], 2, "abx", "aBbx"),
         (["", "x", "y"], 1, "y", "xy"),
     ] {
         let merged = |overlap| merge(overlap, base(lines(old)), &lines(earlier), &lines(later));
@@ -59,15 +60,181 @@ fn overlapping_edits_follow_the_configuration() {
 fn line_endings_and_the_byte_order_mark_conflict_with_no_edit() {
     for [old, earlier, later, result] in [
         ["a\r\nb\r\n", "A\r\nb\r\n", "a\r\nb\r\nc\r\n", "A\r\nb\r\nc\r\n"],
-        ["a\nb\n", "\u{feff}a\r\nB\r\n", "A\nb\nc\n", "\u{feff}A\r\nB\r\nc\r\n"],
+        ["a\nb\nc\n", "\u{feff}a\r\nB\r\nc\r\n", "a\nb\nc\nd\n", "\u{feff}a\r\nB\r\nc\r\nd\r\n"],
         ["a\r\nb\nc\r\n", "A\r\nb\nc\r\n", "a\r\nb\nC\r\n", "A\r\nb\nC\r\n"],
         ["a\nb", "A\nb", "a\nb\nc", "A\nb\nc"],
-        ["a\r\nb", "a\r\nB", "a\r\nb\r\nc", "a\r\nB\r\nc"],
+        ["a\r\nb", "A\r\nb", "a\r\nb\r\nc", "A\r\nb\r\nc"],
         ["a\nb", "a\nb\n", "a\nB", "a\nB\n"],
         ["a\nb\n", "A\nb", "a\nb\n\n", "A\nb\n\n"],
     ] {
         assert_eq!(merge("unresolved", base(old), earlier, later), result);
     }
+}
+
+/// Asserts the result of a merge and whether it coincided, whichever side is the later one. `None` is an overlap.
+#[track_caller]
+fn assert_merges([old, one, other]: [&str; 3], expected: Option<(&str, bool)>) {
+    for (earlier, later) in [(one, other), (other, one)] {
+        let merged = merge("unresolved", base(old), earlier, later);
+        let coincided = !Report::take().unwrap().coincided.is_empty();
+        let answer = (!merged.starts_with("both sides")).then_some((&merged[..], coincided));
+        assert_eq!(answer, expected, "{old:?} {earlier:?} {later:?}");
+    }
+}
+
+#[test]
+fn an_insertion_overlaps_an_edit_of_its_neighbor() {
+    let users = "- name: ada\n- name: ben\n";
+    let promoted = "- name: ada\n- name: ben\n  admin: true\n";
+    for texts in [
+        [users, "- name: ada\n", promoted],
+        [users, "- name: ada\n- name: cy\n", promoted],
+        ["a()\nb()\n", "b()\n", "@public\na()\nb()\n"],
+        // The insertion is part of a replacement, or takes the place of another line.
+        ["ada\nben\ncy\n", "ada\ncy\n", "ada\nben\nand his dog\nCy\n"],
+        ["- ada\n- ben\n- cy\n", "- ada\n- cy\n", "- ada\n- ben\n  admin\n"],
+        // The neighbor is there, but may be another copy.
+        ["- ada\n  dev\n", "- ada\n  dev\n- ben\n  dev\n", "- ada\n  dev\n  admin\n"],
+        ["- ada\n  dev\n- ben\n  dev\n", "- ada\n  dev\n", "- ada\n  dev\n- ben\n  dev\n  admin\n"],
+        // A blank line does not part a paragraph from its heading.
+        ["## Next\n\n## 1.0\n", "## 1.1\n\n## 1.0\n", "## Next\n\n- fix\n\n## 1.0\n"],
+        ["ada\n\nben\n\n", "ada\n\n", "ada\n\nben\n\nadmin\n"],
+        ["## Ada\n## Ben\n\n## Cy\n", "## Ada\n\n## Cy\n", "## Ada\n## Ben\n\n### Admin\n\n## Cy\n"],
+        ["## Next\n\n## 1.0\n", "## 1.1\n\n## 1.0\n", "## Next\n\n### Fixed\n- crash\n\n## 1.0\n"],
+        [
+            "Host a\nUser x\nHost b\nUser y\n\nHost c\n",
+            "Host a\nUser x\n\nHost c\n",
+            "Host a\nUser x\nHost b\nUser y\n\nForwardAgent yes\n\nHost c\n",
+        ],
+        // Only Markdown's rules tell this harmless case from the renamed heading above.
+        ["## A\n\nold\n\n## C\n", "## A\n\nnew\n\n## C\n", "## A\n\nold\n\n## B\n\n## C\n"],
+        // The insertion may belong to what follows it.
+        ["@test\na()\n@test\nb()\n", "@test\nb()\n", "@skip\n@test\na()\n@test\nb()\n"],
+        // The other side's insertion may come between it and its heading.
+        ["## Ada\n\n## Cy\n", "## Ada\n## Ben\n\n## Cy\n", "## Ada\n\n### Admin\n\n## Cy\n"],
+    ] {
+        assert_merges(texts, None);
+    }
+    for overlap in ["latest", "both"] {
+        assert_eq!(merge(overlap, base(users), "- name: ada\n", promoted), promoted);
+        assert_eq!(Report::take().unwrap().discarded, ["line 2"]);
+    }
+}
+
+#[test]
+fn a_change_overlaps_an_edit_of_its_neighbor() {
+    let users = "- name: ada\n- name: ben\n  admin: false\n";
+    let promoted = "- name: ada\n- name: ben\n  admin: true\n";
+    for texts in [
+        [users, "- name: ada\n  admin: false\n", promoted],
+        [users, "- name: ada\n- name: cy\n  admin: false\n", promoted],
+        ["@private\na()\nb()\n", "@private\nb()\n", "@public\na()\nb()\n"],
+        // The edits are neighbors once the line that both sides removed is gone.
+        ["ada\nben\nage 7\nuser\n", "ada\nuser\n", "ada\nben\nadmin\n"],
+    ] {
+        assert_merges(texts, None);
+    }
+}
+
+#[test]
+fn repeated_lines_may_have_moved_with_a_unique_one() {
+    let section = |name: &str, debug: &str| format!("[{name}]\nssl=on\ndebug={debug}\nport=80\n");
+    let (dev, prod, debugged) = (section("dev", "off"), section("prod", "off"), section("dev", "on"));
+    for gap in ["\n", ""] {
+        let texts = [[&dev, &prod], [&prod, &dev], [&debugged, &prod]];
+        assert_merges(
+            texts.map(|[one, other]| format!("{one}{gap}{other}")).each_ref().map(|it| &it[..]),
+            None,
+        );
+    }
+    // The unique line ends its record.
+    assert_merges(["xyzAxyzB", "xyzBxyzA", "xYzAxyzB"].map(lines).each_ref().map(String::as_str), None);
+    // A unique line that stayed limits the move.
+    let [old, one, other, result] = ["AxyBxyCxy", "BxyAxyCxy", "AxyBxyCxY", "BxyAxyCxY"].map(lines);
+    assert_merges([&old, &one, &other], Some((&result, false)));
+}
+
+#[test]
+fn one_kept_line_parts_edits_and_removals_need_none() {
+    for [old, one, other, result] in [
+        ["a\nb\nc\n", "b\nc\n", "a\nb\nx\nc\n", "b\nx\nc\n"],
+        ["one\n\ntwo\n", "One\n\ntwo\n", "one\n\nTwo\n", "One\n\nTwo\n"],
+        ["a\nb\nc\nd\n", "a\nc\nd\n", "a\nb\nd\n", "a\nd\n"],
+        ["a\nm\nm\nb\n", "a\nm\nb\n", "m\nm\n", "m\n"],
+    ] {
+        assert_merges([old, one, other], Some((result, false)));
+    }
+}
+
+#[test]
+fn an_equal_removal_among_repeated_lines_applies_once() {
+    let list = ["Shopping\nmilk\nmilk\ntea\n", "Shopping\nmilk\ntea\n", "Groceries\nmilk\ntea\n"];
+    assert_merges(list, Some(("Groceries\nmilk\ntea\n", true)));
+    assert_merges(["a\n\n\nb\n", "A\n\nb\n", "a\n\nB\n"], Some(("A\n\nB\n", true)));
+    for [old, one, other, result] in [
+        ["smmt", "Smt", "smT", "SmT"],
+        ["smmmt", "mmt", "smmt", "mmt"],
+        ["sxyxyt", "Sxyt", "sxyt", "Sxyt"],
+        ["abcd", "ad", "ab", "a"],
+        ["abc", "AXc", "aXC", "AXC"],
+    ] {
+        assert_merges([&lines(old), &lines(one), &lines(other)], Some((&lines(result), true)));
+    }
+}
+
+#[test]
+fn edits_with_two_outcomes_overlap() {
+    for texts in [
+        // The sides may or may not mean the same copy.
+        ["smmmt", "smt", "smmt"],
+        ["smmt", "sXmt", "smt"],
+        ["smmt", "sXmt", "smYt"],
+        // Two slots of a rota changed, or one line moved.
+        ["1011", "1101", "1010"],
+        // One side moved the line that the other removed.
+        ["abcd", "bcda", "bcd"],
+    ] {
+        assert_merges(texts.map(lines).each_ref().map(String::as_str), None);
+    }
+}
+
+#[test]
+fn both_keeps_appends_that_repeat_the_last_line() {
+    assert_eq!(merge("both", base(lines("ax")), &lines("axyx"), &lines("axz")), lines("axyxz"));
+    assert_eq!(Report::take(), Some(Report::empty()));
+}
+
+#[test]
+fn mixed_line_endings_are_data() {
+    for [old, one, other, result] in [
+        ["1,\"x\ny\"\r\n2,b\r\n", "2,b\r\n", "1,\"x\ny\"\r\n2,b\r\n3,\"p\nq\"\r\n", "2,b\r\n3,\"p\nq\"\r\n"],
+        ["a\nb\nc\n", "a\r\nb\nc\n", "a\nb\nC\n", "a\r\nb\nC\n"],
+        ["a\r\nb\nc\n", "a\nb\nc\n", "a\r\nb\nc\nd\r\n", "a\nb\nc\nd\r\n"],
+        ["a\r\nb\r\n", "A\r\nb\r\n", "a\r\nb\r\n\"p\nq\"\r\n", "A\r\nb\r\n\"p\nq\"\r\n"],
+    ] {
+        assert_merges([old, one, other], Some((result, false)));
+    }
+    assert_merges(["a\nb\n", "a\nb\nx\r\ny\n", "a\nb\nx\ny\n"], None);
+    assert_merges(["a", "x\r\na", "a\ny"], None);
+    assert_merges(["a\nb\n", "a\r\nb\r\n", "a\nb\nx\r\ny\n"], None);
+}
+
+#[test]
+fn long_texts_merge_despite_many_edits_and_large_moves() {
+    // Each record is a line of its own and `ends` repeated ones.
+    let text = |title: &str, ends: usize| {
+        let records = (0..3_000).map(|n| format!("{n}\n{}", "end\n".repeat(ends)));
+        format!("{title}\n{}", String::from_iter(records))
+    };
+    assert_merges([&text("old", 2), &text("old", 1), &text("new", 2)], Some((&text("new", 1), false)));
+
+    let (old, new) = (text("old", 1), text("new", 1));
+    let moved = |text: &str| {
+        let [start, middle, end] = ["\n100\n", "\n900\n", "\n2900\n"].map(|line| text.find(line).unwrap());
+        [&text[..start], &text[middle..end], &text[start..middle], &text[end..]].concat()
+    };
+    let edited = |text: &str| text.replace("\n2000\n", "\nedited\n");
+    assert_merges([&old, &moved(&old), &edited(&new)], Some((&moved(&edited(&new)), false)));
 }
 
 #[test]

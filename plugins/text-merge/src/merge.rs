@@ -1,11 +1,11 @@
-//! Compares each sibling with the base, and applies the edits of both.
+//! Applies the edits of both siblings, and settles those that overlap.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use gix_imara_diff::{Algorithm, Diff, InternedInput};
 use merganser_plugin_sdk::Report;
 
+use crate::edit::{Edit, edits};
 use crate::text::{Line, Text};
 
 /// What happens to edits that overlap.
@@ -14,27 +14,6 @@ pub(crate) enum Overlap {
     Unresolved,
     Latest,
     Both,
-}
-
-/// One sibling's replacement of some lines of the base.
-struct Edit<'a> {
-    old: Range<usize>,
-    new: &'a [Line<'a>],
-    /// 0 for the earlier sibling, 1 for the later one.
-    side: usize,
-}
-
-impl Edit<'_> {
-    /// Returns whether this edit cannot be applied independently of `next`, which does not sort before it.
-    fn overlaps(&self, next: &Edit<'_>) -> bool {
-        // Of adjacent edits, two insertions have no order, and a line that both add would appear twice.
-        let add_the_same = || {
-            let added: BTreeSet<_> = self.new.iter().map(|line| line.content).collect();
-            next.new.iter().any(|line| added.contains(line.content))
-        };
-        next.old.start < self.old.end
-            || next.old.start == self.old.end && (self.old == next.old || add_the_same())
-    }
 }
 
 /// Merges the lines of the base, the earlier sibling and the later one.
@@ -57,32 +36,34 @@ pub(crate) fn lines<'a>(
             merged.extend(only.new);
             continue;
         }
-        let [earlier, later] = [0, 1].map(|side| applied(base, old.clone(), group, side));
-        let same = |(one, other): &(&Line<'_>, &Line<'_>)| one.content == other.content;
-        let prefix = earlier.iter().zip(&later).take_while(same).count();
-        let is_same_edit = prefix == earlier.len().max(later.len());
+        let [earlier, later] = [0, 1].map(|side| applied(base, &old, of_side(group, side)));
+        let agreed = agreed(base, &old, group, [&earlier, &later]);
+        let (prefix, suffix) = shared_ends(&[&earlier, &later]);
+        // Among repeated lines, edits span lines that both sides still have. The report leaves those out.
+        let unchanged = shared_ends(&[&base[old.clone()], &earlier, &later]);
+        let old = old.start + unchanged.0..old.end - unchanged.1;
         let place = format!("line {}", old.start + 1);
-        match overlap {
-            _ if is_same_edit => {
-                merged.extend(later);
+        match (agreed, overlap) {
+            (Some(lines), _) => {
+                merged.extend(lines);
                 report.coincided.push(place);
             }
-            Overlap::Unresolved => {
+            (None, Overlap::Unresolved) => {
                 return Err(format!("both sides changed the text at {place} of the base"));
             }
-            Overlap::Latest => {
+            (None, Overlap::Latest) => {
                 merged.extend(later);
                 report.discarded.push(place);
             }
-            Overlap::Both => {
-                let ends = earlier[prefix..].iter().rev().zip(later[prefix..].iter().rev());
-                let suffix = ends.take_while(same).count();
+            (None, Overlap::Both) => {
                 merged.extend(&earlier[..earlier.len() - suffix]);
                 merged.extend(&later[prefix..]);
-                if group.iter().any(|edit| edit.old != old) || earlier.is_empty() || later.is_empty() {
+                let is_partial = |edit: &Edit<'_>| old.start < edit.old.start || edit.old.end < old.end;
+                let is_removal = earlier.len().min(later.len()) == unchanged.0 + unchanged.1;
+                if !old.is_empty() && (is_removal || group.iter().any(is_partial)) {
                     // One side's version brings back lines that the other side removed or replaced.
                     report.discarded.push(place);
-                } else if !old.is_empty() || prefix + suffix > 0 {
+                } else if !old.is_empty() || (prefix, suffix) != unchanged {
                     // Both removed the same lines, or added some that the result has once.
                     report.coincided.push(place);
                 }
@@ -93,30 +74,7 @@ pub(crate) fn lines<'a>(
     Ok(merged)
 }
 
-/// Returns the edits of both siblings, sorted by their place in the base.
-fn edits<'a>([base, siblings @ ..]: &'a [Text<'a>; 3]) -> Vec<Edit<'a>> {
-    let contents = |text: &'a Text<'a>| text.lines.iter().map(|line| line.content);
-    let mut input = InternedInput::default();
-    input.reserve(base.lines.len() as u32, siblings[0].lines.len() as u32);
-    input.update_before(contents(base));
-    let mut edits = Vec::new();
-    for (side, sibling) in siblings.iter().enumerate() {
-        input.update_after(contents(sibling));
-        // Myers' algorithm with Git's heuristics, which give up a minimal diff before the cost becomes quadratic.
-        let mut diff = Diff::compute(Algorithm::Myers, &input);
-        // Among repeated lines, this puts the same edit at the same place on both sides.
-        diff.postprocess_no_heuristic(&input);
-        edits.extend(diff.hunks().map(|hunk| Edit {
-            old: hunk.before.start as usize..hunk.before.end as usize,
-            new: &sibling.lines[hunk.after.start as usize..hunk.after.end as usize],
-            side,
-        }));
-    }
-    edits.sort_by_key(|edit| (edit.old.start, edit.old.end));
-    edits
-}
-
-/// Returns how many of the first edits are connected by overlaps. Edits of one side never touch each other.
+/// Returns how many of the first edits are connected by overlaps.
 fn overlapping(edits: &[Edit<'_>]) -> usize {
     let mut last: [Option<&Edit<'_>>; 2] = [None, None];
     for (index, edit) in edits.iter().enumerate() {
@@ -128,13 +86,71 @@ fn overlapping(edits: &[Edit<'_>]) -> usize {
     edits.len()
 }
 
-/// Returns what one side has in place of the lines `old` of the base.
-fn applied<'a>(base: &[Line<'a>], old: Range<usize>, edits: &[Edit<'a>], side: usize) -> Vec<Line<'a>> {
+/// Returns the lines that take the place of `old`, if these edits overlap only where both sides did the same.
+fn agreed<'a>(
+    base: &[Line<'a>],
+    old: &Range<usize>,
+    edits: &[Edit<'a>],
+    [earlier, later]: [&[Line<'a>]; 2],
+) -> Option<Vec<Line<'a>>> {
+    // A line that one side moved away and the other removed is missing from both versions.
+    let moved = |side| BTreeSet::from_iter(of_side(edits, side).flat_map(|edit| &edit.moved));
+    if moved(0) != moved(1) {
+        return None;
+    }
+    if earlier == later {
+        return Some(later.to_vec());
+    }
+    let mut steps = Vec::new();
+    for edit in edits {
+        steps.extend(edit.steps()?);
+    }
+    steps.sort_by_key(|step| step.old.start);
+    let alike = Vec::from_iter(steps.chunk_by(|one, other| one.old == other.old && one.new == other.new));
+    // Like whole edits, the steps that only one side took need a line between them, unless all are removals.
+    let may_touch = edits.iter().all(Edit::only_removes);
+    let (mut end, mut author) = (old.start, None);
+    for steps in &alike {
+        let (step, is_shared) = (&steps[0], steps.len() > 1);
+        if step.old.start < end {
+            return None;
+        }
+        if may_touch || step.old.start > end || is_shared && !step.new.is_empty() {
+            author = None;
+        }
+        if !is_shared && author.replace(step.side).is_some_and(|side| side != step.side) {
+            return None;
+        }
+        end = step.old.end;
+    }
+    (alike.len() < steps.len()).then(|| applied(base, old, alike.iter().map(|steps| &steps[0])))
+}
+
+fn of_side<'a, 'e>(edits: &'e [Edit<'a>], side: usize) -> impl Iterator<Item = &'e Edit<'a>> {
+    edits.iter().filter(move |edit| edit.side == side)
+}
+
+/// Returns what these edits make of the lines `old` of the base.
+fn applied<'a: 'e, 'e>(
+    base: &[Line<'a>],
+    old: &Range<usize>,
+    edits: impl IntoIterator<Item = &'e Edit<'a>>,
+) -> Vec<Line<'a>> {
     let (mut lines, mut copied) = (Vec::new(), old.start);
-    for edit in edits.iter().filter(|edit| edit.side == side) {
+    for edit in edits {
         lines.extend(base[copied..edit.old.start].iter().chain(edit.new));
         copied = edit.old.end;
     }
     lines.extend(&base[copied..old.end]);
     lines
+}
+
+/// Returns with how many equal lines all versions begin, and with how many more they end.
+fn shared_ends(versions: &[&[Line<'_>]]) -> (usize, usize) {
+    let shortest = versions.iter().map(|lines| lines.len()).min().unwrap_or(0);
+    let begin_alike = |&at: &usize| versions.windows(2).all(|two| two[0][at] == two[1][at]);
+    let end_alike =
+        |&at: &usize| versions.windows(2).all(|two| two[0].iter().nth_back(at) == two[1].iter().nth_back(at));
+    let prefix = (0..shortest).take_while(begin_alike).count();
+    (prefix, (0..shortest - prefix).take_while(end_alike).count())
 }

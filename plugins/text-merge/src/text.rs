@@ -1,7 +1,8 @@
 //! Splits a text into lines, and joins the merged lines again.
 //!
-//! Lines are compared without their endings. The byte order mark, the kind of line ending and the last newline are
-//! merged as three properties of the whole text, so an editor that changes them conflicts with no edit.
+//! The byte order mark, the kind of line ending and the last newline are merged as three properties of the whole
+//! text, so an editor that changes them conflicts with no edit. But if any version mixes both kinds of ending, the
+//! endings are data: they are compared as part of their lines, and never converted.
 
 /// The most lines that are compared, which bounds the cost of a diff.
 pub(crate) const LINES_MAX: usize = 20_000;
@@ -17,8 +18,16 @@ enum Ending {
 #[derive(Clone, Copy)]
 pub(crate) struct Line<'a> {
     pub(crate) content: &'a [u8],
+    /// The content, and the ending too if that is data.
+    pub(crate) compared: &'a [u8],
     /// Only the last line may have none.
     ending: Option<Ending>,
+}
+
+impl PartialEq for Line<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.compared == other.compared
+    }
 }
 
 pub(crate) struct Text<'a> {
@@ -27,11 +36,11 @@ pub(crate) struct Text<'a> {
 }
 
 impl<'a> Text<'a> {
-    pub(crate) fn parse(value: &'a [u8]) -> Result<Text<'a>, String> {
-        let line = |line: &'a [u8]| match line {
-            [content @ .., b'\r', b'\n'] => Line { content, ending: Some(Ending::CrLf) },
-            [content @ .., b'\n'] => Line { content, ending: Some(Ending::Lf) },
-            content => Line { content, ending: None },
+    fn parse(value: &'a [u8]) -> Result<Text<'a>, String> {
+        let line = |compared: &'a [u8]| match compared {
+            [content @ .., b'\r', b'\n'] => Line { content, compared, ending: Some(Ending::CrLf) },
+            [content @ .., b'\n'] => Line { content, compared, ending: Some(Ending::Lf) },
+            content => Line { content, compared, ending: None },
         };
         let unmarked = value.strip_prefix(BYTE_ORDER_MARK);
         let lines = unmarked.unwrap_or(value).split_inclusive(|&byte| byte == b'\n');
@@ -42,27 +51,43 @@ impl<'a> Text<'a> {
         Ok(Text { lines, has_mark: unmarked.is_some() })
     }
 
-    /// Returns the ending that all terminated lines have.
+    /// Returns the ending of the first line.
     fn ending(&self) -> Option<Ending> {
-        let mut endings = self.lines.iter().filter_map(|line| line.ending);
-        endings.next().filter(|&first| endings.all(|ending| ending == first))
+        self.lines.first()?.ending
     }
+}
+
+/// Returns whether the texts have both kinds of ending, other than because a side converted all of the base's.
+fn endings_are_data(texts: &[Text<'_>; 3]) -> bool {
+    let mixes =
+        |text: &Text<'_>| text.lines.iter().any(|line| line.ending.is_some() && line.ending != text.ending());
+    let disagree =
+        matches!(texts.each_ref().map(Text::ending), [None, Some(one), Some(other)] if one != other);
+    disagree || texts.iter().any(mixes)
+}
+
+/// Splits the base, the earlier sibling and the later one.
+pub(crate) fn read([base, earlier, later]: [&[u8]; 3]) -> Result<[Text<'_>; 3], String> {
+    let mut texts = [Text::parse(base)?, Text::parse(earlier)?, Text::parse(later)?];
+    if !endings_are_data(&texts) {
+        texts.iter_mut().flat_map(|text| &mut text.lines).for_each(|line| line.compared = line.content);
+    }
+    Ok(texts)
 }
 
 /// Joins the lines that were merged from these texts: the base, the earlier sibling and the later one.
 pub(crate) fn write(lines: &[Line<'_>], texts: &[Text<'_>; 3]) -> Vec<u8> {
     let has_mark = property(texts, |text| Some(text.has_mark)) == Some(true);
     let is_terminated = property(texts, |text| Some(text.lines.last()?.ending.is_some())) != Some(false);
-    // Unless a side converted all endings, each line keeps its own.
     let usual = property(texts, Text::ending);
-    let converted = usual.filter(|&usual| Some(usual) != texts[0].ending());
+    let uniform = usual.filter(|_| !endings_are_data(texts));
 
     let mut out = if has_mark { BYTE_ORDER_MARK.to_vec() } else { Vec::new() };
     for (index, line) in lines.iter().enumerate() {
         out.extend_from_slice(line.content);
         // Without its newline, an empty last line would vanish.
         if index + 1 < lines.len() || is_terminated || line.content.is_empty() {
-            if converted.or(line.ending).or(usual) == Some(Ending::CrLf) {
+            if uniform.or(line.ending).or(usual) == Some(Ending::CrLf) {
                 out.push(b'\r');
             }
             out.push(b'\n');

@@ -122,14 +122,13 @@ pub struct Messages {
     /// Each message is encoded by the core's message codec.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Sent in the first frame of a link and after changes. Earlier releases neither send nor read it.
+    /// Sent in the first frame of a link and after changes.
     #[prost(message, optional, tag = "2")]
     pub announcements: ::core::option::Option<Announcements>,
-    /// Large bodies of replicated records, in the order of their messages. Only between nodes that speak
-    /// protocol 6.
+    /// Large bodies of replicated records, in the order of their messages.
     #[prost(message, repeated, tag = "3")]
     pub bodies: ::prost::alloc::vec::Vec<PackedBody>,
-    /// Sent soon after a link comes up, and after changes. Earlier releases neither send nor read it.
+    /// Sent soon after a link comes up, and after changes.
     #[prost(message, optional, tag = "4")]
     pub storage: ::core::option::Option<StorageReport>,
     /// The messages that become bases, in their order. Only sent to a node that has offered memory for bases.
@@ -139,7 +138,7 @@ pub struct Messages {
     #[prost(fixed64, repeated, tag = "6")]
     pub dropped_bases: ::prost::alloc::vec::Vec<u64>,
     /// How many bytes of the receiver's messages the sender offers to keep as bases. It is 0 on a new link, and
-    /// is sent when it changes. Earlier releases neither send nor read it.
+    /// is sent when it changes.
     #[prost(uint32, optional, tag = "7")]
     pub offered_base_bytes: ::core::option::Option<u32>,
 }

@@ -580,7 +580,7 @@ pub struct KeyspaceSettings {
     #[prost(enumeration = "Quorums", tag = "11")]
     pub quorums: i32,
     /// The default time to live of values, which a put can override. 0 = no expiry. Absent = no expiry on
-    /// create, unchanged on update. In lattice keyspaces, it needs protocol 8.
+    /// create, unchanged on update.
     #[prost(uint64, optional, tag = "12")]
     pub ttl_ms: ::core::option::Option<u64>,
     /// The limit on requests per second for any one key at one node. Excess requests are rejected. 0 = no limit.
@@ -619,7 +619,7 @@ pub struct KeyspaceSettings {
     pub merge: i32,
     /// How long nodes keep the log behind `Kv.Changes`, from one second to one year. A consumer that falls further behind
     /// must list the keyspace again. 0 = no change feed. Absent = no feed on create, unchanged on update. It needs
-    /// protocol 8 and DURABILITY_SYNC. The names of deleted keys stay in the log for this long.
+    /// DURABILITY_SYNC. The names of deleted keys stay in the log for this long.
     #[prost(uint64, optional, tag = "27")]
     pub change_feed_ms: ::core::option::Option<u64>,
 }
@@ -831,8 +831,8 @@ impl Durability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Merge {
-    /// Means WRITE if the keyspace gets a three-way plugin and had none, no write-back option is given, and the
-    /// cluster is finalized for protocol 8. Otherwise it means READ on create, and unchanged on update.
+    /// Means WRITE if the keyspace gets a three-way plugin and had none, and no write-back option is given.
+    /// Otherwise it means READ on create, and unchanged on update.
     Unspecified = 0,
     /// Concurrent puts are stored as siblings, and reads merge them.
     Read = 1,
@@ -966,6 +966,7 @@ pub mod keyspaces_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -1142,7 +1143,7 @@ pub mod keyspaces_client {
             self.inner.unary(req, path, codec).await
         }
         /// Drops a keyspace, which stops all reads and writes. Every node deletes the keys later, including nodes that
-        /// are currently offline. Requires a majority of the voters and a finalized cluster. If members that can
+        /// are currently offline. Requires a majority of the voters. If members that can
         /// acknowledge writes do not learn of the drop, it fails with `Uncertain` and CAUSE_UNACKNOWLEDGED, unless
         /// `force` is set.
         pub async fn drop(
@@ -1221,6 +1222,7 @@ pub mod keyspaces_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with KeyspacesServer.
@@ -1251,7 +1253,7 @@ pub mod keyspaces_server {
             tonic::Status,
         >;
         /// Drops a keyspace, which stops all reads and writes. Every node deletes the keys later, including nodes that
-        /// are currently offline. Requires a majority of the voters and a finalized cluster. If members that can
+        /// are currently offline. Requires a majority of the voters. If members that can
         /// acknowledge writes do not learn of the drop, it fails with `Uncertain` and CAUSE_UNACKNOWLEDGED, unless
         /// `force` is set.
         async fn drop(
@@ -1712,7 +1714,7 @@ pub struct Moment {
     pub running_ms: u64,
     /// Only in a write's `until`: an earlier deadline on the same clock, after which no node begins to store the
     /// write. From then on, the client may retry elsewhere, although this attempt can wait for its replicas until
-    /// `running_ms`. 0 = none. Rely on it only if `NowReply.heeds_store_by` is set.
+    /// `running_ms`. 0 = none.
     #[prost(uint64, tag = "3")]
     pub store_by_ms: u64,
 }
@@ -1723,7 +1725,7 @@ pub struct NowReply {
     /// The node's clock at some instant between the request and this reply.
     #[prost(message, optional, tag = "1")]
     pub moment: ::core::option::Option<Moment>,
-    /// True if all nodes of the cluster enforce `Moment.store_by_ms`.
+    /// Always true: nodes enforce `Moment.store_by_ms`. The client libraries send no write to a node without it.
     #[prost(bool, tag = "2")]
     pub heeds_store_by: bool,
     /// True if the node's disk has work, but has finished none for a while. Other nodes will answer sooner.
@@ -1871,13 +1873,27 @@ pub struct GetRequest {
     #[prost(uint32, tag = "5")]
     pub timeout_ms: u32,
     /// Up to 8 contexts from earlier reads and writes of this key. The result includes every write that they
-    /// cover, or the get fails with `Stale`. If the first replicas to respond are behind, more are read. This
-    /// provides read-your-writes and monotonic reads, even with R = 1.
+    /// cover, or the get fails with `Stale`. If the first replicas to respond are behind, more are read. For
+    /// contexts that may be old, use `session`.
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub at_least: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// Orders this entry among those with the same `key`; see Scan. Empty = no sort key.
     #[prost(bytes = "bytes", tag = "7")]
     pub sort_key: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "8")]
+    pub session: ::core::option::Option<Session>,
+}
+/// What a client remembers of a key, so that it reads its own writes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Session {
+    /// Up to 8 contexts from earlier replies. They work like `GetRequest.at_least`, except that a write is given up
+    /// once enough replicas lack it, as after it was deleted and garbage collected. So is an invalid context.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub contexts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The lowest `WriteReply.primary_copies` among those writes. A write is given up once fewer primaries than this
+    /// have not answered. With 0, all primaries and fallback replicas must answer.
+    #[prost(uint32, tag = "2")]
+    pub primary_copies: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Dot {
@@ -1915,8 +1931,7 @@ pub struct Sibling {
     /// nothing else.
     #[prost(bytes = "bytes", tag = "8")]
     pub context: ::prost::bytes::Bytes,
-    /// The Unix time, in milliseconds, from which the value reads as deleted. 0 = never. Absent if the node runs
-    /// an earlier release.
+    /// The Unix time, in milliseconds, from which the value reads as deleted. 0 = never.
     #[prost(uint64, optional, tag = "9")]
     pub expires_at_ms: ::core::option::Option<u64>,
     #[prost(oneof = "sibling::Content", tags = "1, 2")]
@@ -2067,7 +2082,7 @@ pub struct GetReply {
     pub resolution: ::core::option::Option<Resolution>,
     #[prost(message, optional, tag = "5")]
     pub acks: ::core::option::Option<Acks>,
-    /// True if the node supports `at_least`. Nodes of earlier releases ignore that field.
+    /// Always true: the read has covered `at_least`.
     #[prost(bool, tag = "6")]
     pub heeds_at_least: bool,
     /// True if the keyspace keeps ancestors and the reply has exactly one value. A put with this context may then
@@ -2080,11 +2095,11 @@ pub struct GetReply {
     /// In an atomic keyspace, the revision of the write that stored the value. Empty if there is no value.
     #[prost(bytes = "bytes", tag = "9")]
     pub revision: ::prost::bytes::Bytes,
-    /// True if the keyspace is atomic, so that every context is a condition. Nodes before release 0.1.4 never set it.
+    /// True if the keyspace is atomic, so that every context is a condition.
     #[prost(bool, tag = "10")]
     pub atomic: bool,
-    /// True if a put with this context may set `PutRequest.update_run`. That needs a keyspace that merges at write,
-    /// and protocol 10. Scans and watches never set it.
+    /// True if a put with this context may set `PutRequest.update_run`. That needs a keyspace that merges at write.
+    /// Scans and watches never set it.
     #[prost(bool, tag = "11")]
     pub accepts_reruns: bool,
 }
@@ -2166,22 +2181,20 @@ pub struct PutRequest {
     /// against delays in the network.
     #[prost(message, optional, tag = "11")]
     pub until: ::core::option::Option<Moment>,
-    /// For a retry: how long ago the first attempt was sent, on the client's clock. 0 for the first attempt.
+    /// Once an attempt has had an unknown outcome: how long ago the first was sent, on the client's clock. Otherwise 0.
+    /// The node adds the age of a retry by the gRPC library. If the key may have forgotten a write of that age, the
+    /// retry fails with `Uncertain`.
     #[prost(uint64, tag = "12")]
     pub retry_of_ms_ago: u64,
-    /// Set instead of `context` for a conditional put. The put is applied only if R of the key's primaries have
-    /// no version that this context does not cover; otherwise it fails with `Changed`. With R + W > N, the check
-    /// sees every write that was acknowledged earlier, unless fallback replicas were part of its quorum. Not
-    /// supported in lattice keyspaces.
-    ///
-    /// In a healthy datacenter, one of two concurrent conditional puts fails. During a failure, or through two
-    /// datacenters, both may be applied, which `siblings` in the reply reports. In `lww` keyspaces the later one
-    /// then wins, and nothing reports the race. In an atomic keyspace the condition is always exact, and `context`
+    /// Set instead of `context` for a conditional put. The put is applied only if the key has no version that this
+    /// context does not cover; otherwise it fails with `Changed`. Of several conditional writes with one context, at
+    /// most one succeeds, through any nodes and datacenters. It therefore needs a majority of the key's primaries, and
+    /// fails with `NotEnoughReplicas` without one. Not supported in lattice keyspaces. In an atomic keyspace, `context`
     /// means the same as this field.
     #[prost(bytes = "bytes", tag = "13")]
     pub if_unchanged_since: ::prost::bytes::Bytes,
-    /// Set instead of `context` or `blind` for a conditional put that is applied only if R replicas have no
-    /// value. Deleted and expired values count as absent. The caveats of `if_unchanged_since` apply.
+    /// Set instead of `context` or `blind` for a conditional put that is applied only if the key has no
+    /// value. Deleted and expired values count as absent. It needs a majority, as `if_unchanged_since` does.
     #[prost(bool, tag = "14")]
     pub if_absent: bool,
     /// See `GetRequest.sort_key`.
@@ -2197,8 +2210,7 @@ pub struct PutRequest {
     #[prost(bytes = "bytes", optional, tag = "16")]
     pub base: ::core::option::Option<::prost::bytes::Bytes>,
     /// The Unix time, in milliseconds, from which the value reads as deleted. 0 = never. It overrides `ttl_ms`.
-    /// To keep a value's expiry whatever the client's clock says, send its `Sibling.expires_at_ms`. Nodes of
-    /// earlier releases ignore this field, so also send the remaining time as `ttl_ms`.
+    /// To keep a value's expiry whatever the client's clock says, send its `Sibling.expires_at_ms`.
     #[prost(uint64, optional, tag = "17")]
     pub expires_at_ms: ::core::option::Option<u64>,
     /// The client has its base, and will repeat the put with `base` if it fails with `BaseNeeded`. Without this, a
@@ -2207,7 +2219,7 @@ pub struct PutRequest {
     pub can_send_base: bool,
     /// Fails with `Changed` if the plugin reports that this put and a write that its client has not seen changed
     /// the same part of the value, or cannot resolve them. The client can then read and edit again, which keeps
-    /// increments exact. Writes that the coordinator has not received yet are not checked. Unless the keyspace
+    /// increments exact. It needs a majority, as `if_unchanged_since` does. Unless the keyspace
     /// merges at write, it makes `context` mean the same as `if_unchanged_since`.
     #[prost(bool, tag = "19")]
     pub refuse_overlap: bool,
@@ -2272,7 +2284,7 @@ pub mod put_request {
 }
 /// Fails with `InvalidValue` if the patch is malformed, does not fit the document, or has a `test` that fails,
 /// and with `Unresolved` if the key has siblings that the plugin cannot merge. The reply's context covers no
-/// version, because the client has not seen the result. It is useful in `GetRequest.at_least`.
+/// version, because the client has not seen the result. It is useful in a `Session`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PatchRequest {
     #[prost(string, tag = "1")]
@@ -2312,6 +2324,9 @@ pub struct PatchRequest {
     pub retry_of_ms_ago: u64,
     #[prost(bool, tag = "15")]
     pub may_be_retry: bool,
+    /// A patch without a context edits a document that includes these writes, or fails with `Stale`.
+    #[prost(message, optional, tag = "16")]
+    pub session: ::core::option::Option<Session>,
 }
 /// Nested message and enum types in `PatchRequest`.
 pub mod patch_request {
@@ -2428,7 +2443,7 @@ pub struct ApplyRequest {
     pub sort_key: ::prost::bytes::Bytes,
     /// If the key has no value, the time after which the new one reads as deleted. Absent = the keyspace's default.
     /// 0 = never. An existing value keeps its time of expiry, unless `extend_ttl` is set. The first operation after
-    /// the expiry starts from an empty state. Nodes of earlier releases ignore this field and the next two.
+    /// the expiry starts from an empty state.
     #[prost(uint64, optional, tag = "11")]
     pub ttl_ms: ::core::option::Option<u64>,
     /// An existing value, too, lives for at least the TTL from now. Its time of expiry never moves earlier.
@@ -2439,8 +2454,7 @@ pub struct ApplyRequest {
     /// `Unresolved` if the key has a quarantined operand.
     #[prost(bytes = "bytes", optional, tag = "13")]
     pub query: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Set once an attempt has had an unknown outcome; see `PutRequest.retry_of_ms_ago`. Nodes before release 0.1.4
-    /// ignore this field and the next three.
+    /// See `PutRequest.retry_of_ms_ago`.
     #[prost(uint64, tag = "14")]
     pub retry_of_ms_ago: u64,
     /// See `PutRequest.may_be_retry`.
@@ -2457,9 +2471,6 @@ pub struct ApplyRequest {
     /// Fails with `Changed` if the value that `context` saw was deleted or has expired, even if the key has a new one.
     /// Once the tombstone has been collected, it fails with `Stale`, which has other causes too. Needs a context,
     /// and has no effect if that saw no value. A concurrent delete follows the keyspace's rule.
-    ///
-    /// A node of an earlier release ignores this field. If the write is forwarded to such a node, it fails with
-    /// `InvalidContext` and `REASON_MALFORMED`.
     #[prost(bool, tag = "18")]
     pub unless_removed: bool,
 }
@@ -2485,6 +2496,8 @@ pub struct QueryRequest {
     /// See `GetRequest.sort_key`.
     #[prost(bytes = "bytes", tag = "8")]
     pub sort_key: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "9")]
+    pub session: ::core::option::Option<Session>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueryReply {
@@ -2560,8 +2573,7 @@ pub struct ScanRequest {
     #[prost(bool, tag = "15")]
     pub bare: bool,
     /// With SHOW_VALUES, for a replicated type: a query, as in `QueryRequest.path`. Each item then has the answer as
-    /// its only value, without dots or a timestamp, and a page has at most 64 items. Nodes of earlier releases ignore
-    /// this field.
+    /// its only value, without dots or a timestamp, and a page has at most 64 items.
     #[prost(bytes = "bytes", optional, tag = "16")]
     pub query: ::core::option::Option<::prost::bytes::Bytes>,
 }
@@ -2707,7 +2719,7 @@ pub struct WatchRequest {
     #[prost(bytes = "bytes", optional, tag = "11")]
     pub query: ::core::option::Option<::prost::bytes::Bytes>,
     /// If set, even to nothing, the reply may have `item_delta` instead of an item. It is the token of the last
-    /// `ItemDelta` that the watcher holds. It is ignored without `sort_key`, and by nodes of earlier releases.
+    /// `ItemDelta` that the watcher holds. It is ignored without `sort_key`.
     #[prost(bytes = "bytes", optional, tag = "12")]
     pub delta_base: ::core::option::Option<::prost::bytes::Bytes>,
 }
@@ -2725,8 +2737,7 @@ pub struct WatchReply {
     /// The listing ends with this reply. Keys that were not delivered since it began are gone.
     #[prost(bool, tag = "4")]
     pub listing_done: bool,
-    /// Further changes are waiting, so the watcher's copy is not up to date yet. Nodes of earlier releases never
-    /// set this.
+    /// Further changes are waiting, so the watcher's copy is not up to date yet.
     #[prost(bool, tag = "5")]
     pub more: bool,
     /// Only with `delta_base`: the reply's one item, if it is large. `items` is then empty.
@@ -2778,8 +2789,7 @@ pub struct ChangesRequest {
     #[prost(bytes = "bytes", optional, tag = "8")]
     pub query: ::core::option::Option<::prost::bytes::Bytes>,
     /// Starts without a listing if there is no cursor, and after a reset. The reply then has `reset` and no items, and
-    /// every later change is delivered. This needs only a majority of each key's replicas. Nodes before release 0.1.4
-    /// ignore this field, and list the keyspace.
+    /// every later change is delivered. This needs only a majority of each key's replicas.
     #[prost(bool, tag = "9")]
     pub from_now: bool,
 }
@@ -2828,8 +2838,7 @@ pub struct WriteReply {
     /// lattice merges it only after validation. Empty if the value was validated or the keyspace has no plugin.
     #[prost(string, tag = "5")]
     pub unvalidated: ::prost::alloc::string::String,
-    /// How durably the replicas in `acks` stored the write: the keyspace's setting when the write began. Absent
-    /// if the node runs an earlier release.
+    /// How durably the replicas in `acks` stored the write: the keyspace's setting when the write began.
     #[prost(enumeration = "Durability", optional, tag = "6")]
     pub durability: ::core::option::Option<i32>,
     /// Set if the coordinator merged this write with others. The stored value may then differ from the one that was
@@ -2843,14 +2852,16 @@ pub struct WriteReply {
     /// write of the key, even across deletes. A retry gets the revision of its first attempt. Empty in other keyspaces.
     #[prost(bytes = "bytes", tag = "9")]
     pub revision: ::prost::bytes::Bytes,
-    /// The answer to `ApplyRequest.query`. Absent if the node runs an earlier release, or if the reply to a batch
-    /// would otherwise be too large.
+    /// The answer to `ApplyRequest.query`. Absent if the reply to a batch would otherwise be too large.
     #[prost(message, optional, tag = "11")]
     pub answer: ::core::option::Option<QueryAnswer>,
-    /// The operation was applied after reading fewer than R primaries, so a removal may have left additions that
-    /// other clients had made before it. Repeat it later, with a new request id, to remove those too.
+    /// The operation was applied after reading fewer than R primaries, so its answer may lack earlier writes. A
+    /// removal without a context fails with `NotEnoughReplicas` instead.
     #[prost(bool, tag = "12")]
     pub missed_read_quorum: bool,
+    /// How many primaries in this node's datacenter have acknowledged the write. See `Session`.
+    #[prost(uint32, tag = "13")]
+    pub primary_copies: u32,
 }
 /// The answer to the query of an operation. For a retry, it includes the operation once, and may include later ones.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2872,8 +2883,7 @@ pub struct WriteMerge {
     /// The id of the conflict log entry that has the merge's inputs, if it may have discarded something.
     #[prost(string, tag = "2")]
     pub log_entry: ::prost::alloc::string::String,
-    /// The merge may have discarded something, but the conflict log is off. Before release 0.1.4, also if it could
-    /// not be written.
+    /// The merge may have discarded something, but the conflict log is off.
     #[prost(bool, tag = "3")]
     pub unlogged: bool,
     /// The key already had this edit, so nothing was changed. The first attempt's report is not repeated.
@@ -3096,8 +3106,8 @@ pub mod pipeline_reply {
 }
 /// A typed error. Unary calls return it in the gRPC status details; batches and pipelines return it as an
 /// item's outcome. `message` is for people, and the other fields are for programs. A failed call also has the
-/// plain-text trailers `merganser-problem` (the name of the detail), `merganser-effect`, `merganser-retry` and
-/// `merganser-retry-after-ms`.
+/// plain-text trailers `merganser-problem` (the name of the detail), `merganser-effect`, `merganser-retry`,
+/// `merganser-retry-after-ms` and `grpc-retry-pushback-ms`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Problem {
     /// A google.rpc.Code, the same as the unary call's status would have.
@@ -3105,7 +3115,8 @@ pub struct Problem {
     pub code: u32,
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
-    /// Whether this attempt may have changed anything. It says nothing about earlier attempts of the same write.
+    /// Whether this attempt may have changed anything. It covers earlier attempts only if a gRPC library made them
+    /// within this call.
     #[prost(enumeration = "problem::Effect", tag = "60")]
     pub effect: i32,
     /// Whether to send the same request again, with the same request id.
@@ -3136,7 +3147,7 @@ pub mod problem {
     )]
     #[repr(i32)]
     pub enum Effect {
-        /// The node runs an earlier release; use `detail` instead.
+        /// Nodes never send this.
         Unspecified = 0,
         /// Nothing was changed.
         None = 1,
@@ -3178,7 +3189,7 @@ pub mod problem {
     )]
     #[repr(i32)]
     pub enum Retry {
-        /// The node runs an earlier release; use `detail` instead.
+        /// Nodes never send this.
         Unspecified = 0,
         /// The same request would fail again.
         No = 1,
@@ -3311,12 +3322,14 @@ pub mod uncertain {
     )]
     #[repr(i32)]
     pub enum Cause {
-        /// The node runs a release before 0.1.4, or an administrative change may or may not have been chosen.
+        /// An administrative change may or may not have been chosen.
         Unspecified = 0,
-        /// Too few replicas acknowledged in time. Retry with the same request id. With `change`: a drop or truncation
-        /// was chosen, but members that can acknowledge writes have not stored it. Keep writers away until they are back.
+        /// Too few replicas acknowledged in time, or a retry by the gRPC library was refused for now. Retry with the
+        /// same request id. With `change`: a drop or truncation was chosen, but members that can acknowledge writes have
+        /// not stored it. Keep writers away until they are back.
         Unacknowledged = 1,
-        /// The key no longer shows whether an earlier attempt took effect. No retry can find out, so read the key.
+        /// The key no longer shows whether an earlier attempt took effect, or a retry by the gRPC library was refused
+        /// for good. No retry can find out, so read the key.
         Forgotten = 2,
     }
     impl Cause {
@@ -3413,8 +3426,8 @@ pub struct OperandLimit {
     #[prost(bytes = "bytes", tag = "5")]
     pub context: ::prost::bytes::Bytes,
 }
-/// No reachable replica has all the writes that the request's context covers. Nothing was changed. The same
-/// get without `at_least` returns the data that is available.
+/// No reachable replica has all the writes that the request's contexts cover. Nothing was changed. The same
+/// get without `at_least` and `session` returns the data that is available.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Stale {
     /// The last dot of each missing run of writes; at most 16. They can be passed to `GetOutcome`.
@@ -3422,14 +3435,14 @@ pub struct Stale {
     pub missing: ::prost::alloc::vec::Vec<Dot>,
 }
 /// The condition of a conditional write was not met: the key has a newer version, or the value that the
-/// context covers was deleted and garbage collected. Nothing was changed. Read the key again and decide
-/// whether to repeat the write.
+/// context covers was deleted and garbage collected. A delete also gets it if it would leave the whole value of a
+/// document or lattice. Nothing was changed. Read the key again and decide whether to repeat the write.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Changed {
     /// Covers the versions found. A write with this context replaces them without having read them.
     #[prost(bytes = "bytes", tag = "1")]
     pub context: ::prost::bytes::Bytes,
-    /// Set for a retry in an atomic keyspace if no earlier attempt took effect or ever will. Otherwise a write whose
+    /// Set for a retry of a conditional write if no earlier attempt took effect or ever will. Otherwise a write whose
     /// earlier attempt was uncertain stays uncertain.
     #[prost(bool, tag = "2")]
     pub conclusive: bool,
@@ -3574,7 +3587,7 @@ pub mod unresolved {
     )]
     #[repr(i32)]
     pub enum Cause {
-        /// A node runs a release before 0.1.4. For a timeout, `reason` is "no answer before the request's deadline".
+        /// No cause is known, or the key is resolved.
         Unspecified = 0,
         /// The plugin failed or declined.
         Failed = 1,
@@ -3686,6 +3699,7 @@ pub mod kv_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -4057,7 +4071,7 @@ pub mod kv_client {
                 .insert(GrpcMethod::new("merganser.v1.Kv", "BatchWrite"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pipelines the unary operations over one stream, which is about ten times cheaper when many are in flight.
+        /// Pipelines the unary operations over one stream, which takes less CPU time when many are in flight.
         /// Replies carry the id of their request and may arrive in any order.
         pub async fn pipeline(
             &mut self,
@@ -4090,6 +4104,7 @@ pub mod kv_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with KvServer.
@@ -4185,7 +4200,7 @@ pub mod kv_server {
             >
             + std::marker::Send
             + 'static;
-        /// Pipelines the unary operations over one stream, which is about ten times cheaper when many are in flight.
+        /// Pipelines the unary operations over one stream, which takes less CPU time when many are in flight.
         /// Replies carry the id of their request and may arrive in any order.
         async fn pipeline(
             &self,
@@ -4983,8 +4998,7 @@ pub struct Plugin {
     /// four.
     #[prost(string, repeated, tag = "9")]
     pub former_keyspaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The result of the law check at upload. Absent for built-in plugins, and for those that were uploaded before
-    /// the cluster was finalized for protocol 5.
+    /// The result of the law check at upload. Absent for built-in plugins, and for those that were stored without one.
     #[prost(message, optional, tag = "10")]
     pub law_check: ::core::option::Option<LawCheck>,
 }
@@ -5246,6 +5260,7 @@ pub mod plugins_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -5526,6 +5541,7 @@ pub mod plugins_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PluginsServer.
@@ -6067,8 +6083,8 @@ pub struct Principal {
     /// certificate. The rights of the user `anyone` apply to all callers, including unauthenticated ones.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The keyspace rights are `read`, `write`, `admin`, `attach` and `feed`, written as `read:carts`,
-    /// `read:shop-*` or `read:*`. The cluster-wide rights are `publish`, `approve`, `operator` and `metrics`.
+    /// The keyspace rights are `read`, `write`, `admin` and `attach`, written as `read:carts`,
+    /// `read:shop-*` or `read:*`. The cluster-wide rights are `publish`, `operator` and `metrics`.
     #[prost(string, repeated, tag = "2")]
     pub rights: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "3")]
@@ -6172,6 +6188,7 @@ pub mod principals_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -6403,6 +6420,7 @@ pub mod principals_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PrincipalsServer.
@@ -7034,8 +7052,7 @@ pub struct NodeStatus {
     pub clock_error_ms: u64,
     #[prost(string, tag = "20")]
     pub datacenter: ::prost::alloc::string::String,
-    /// What the node last reported, about a second ago. Absent if it is unreachable or runs a release before
-    /// 0.1.3.
+    /// What the node last reported, about a second ago. Absent if it is unreachable.
     #[prost(message, optional, tag = "21")]
     pub storage: ::core::option::Option<StorageStatus>,
 }
@@ -7180,7 +7197,7 @@ pub struct TopologyReply {
     /// is included if byte s / 8 has the bit `1 << s % 8` set.
     #[prost(bytes = "bytes", tag = "5")]
     pub next_sectors: ::prost::bytes::Bytes,
-    /// The datacenter of the node that replies. Empty from releases without datacenters, which means `default`.
+    /// The datacenter of the node that replies.
     #[prost(string, tag = "6")]
     pub datacenter: ::prost::alloc::string::String,
     /// The other datacenters.
@@ -7411,6 +7428,7 @@ pub mod cluster_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -7828,6 +7846,7 @@ pub mod cluster_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServer.
@@ -8851,6 +8870,7 @@ pub mod operations_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -9192,6 +9212,7 @@ pub mod operations_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with OperationsServer.
@@ -10380,10 +10401,11 @@ pub mod conflicts_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// All calls require the `read` right in the keyspace, and a cluster that is finalized for protocol 6.
+    /// All calls require the `read` right in the keyspace.
     #[derive(Debug, Clone)]
     pub struct ConflictsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -10638,6 +10660,7 @@ pub mod conflicts_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ConflictsServer.
@@ -10689,7 +10712,7 @@ pub mod conflicts_server {
             request: tonic::Request<super::DryRunRequest>,
         ) -> std::result::Result<tonic::Response<super::DryRunReply>, tonic::Status>;
     }
-    /// All calls require the `read` right in the keyspace, and a cluster that is finalized for protocol 6.
+    /// All calls require the `read` right in the keyspace.
     #[derive(Debug)]
     pub struct ConflictsServer<T> {
         inner: Arc<T>,
@@ -11127,7 +11150,6 @@ pub struct DescribeBackupReply {
     #[prost(uint64, tag = "2")]
     pub metadata_version: u64,
     /// The `NodeStatus.disk` of each member that this node has heard from. They tell clusters of the same name apart.
-    /// Since release 0.1.5.
     #[prost(fixed64, repeated, tag = "3")]
     pub disks: ::prost::alloc::vec::Vec<u64>,
 }
@@ -11160,7 +11182,7 @@ pub struct ListStatesRequest {
     /// The caller limits its own rate, so the node does not shrink or delay the page in favor of other clients.
     #[prost(bool, tag = "7")]
     pub unthrottled: bool,
-    /// Lists these slots instead of the segment. Since release 0.1.4.
+    /// Lists these slots instead of the segment.
     #[prost(message, optional, tag = "8")]
     pub slots: ::core::option::Option<SlotRange>,
 }
@@ -11323,6 +11345,7 @@ pub mod backups_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -11459,7 +11482,7 @@ pub mod backups_client {
             self.inner.unary(req, path, codec).await
         }
         /// Returns keys that may have changed since a cursor, from the logs of a keyspace that has a change feed. A value
-        /// that has expired counts only once it is collected. Since release 0.1.4.
+        /// that has expired counts only once it is collected.
         pub async fn list_changed(
             &mut self,
             request: impl tonic::IntoRequest<super::ListChangedRequest>,
@@ -11617,6 +11640,7 @@ pub mod backups_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BackupsServer.
@@ -11637,7 +11661,7 @@ pub mod backups_server {
             request: tonic::Request<super::ListStatesRequest>,
         ) -> std::result::Result<tonic::Response<super::ListStatesReply>, tonic::Status>;
         /// Returns keys that may have changed since a cursor, from the logs of a keyspace that has a change feed. A value
-        /// that has expired counts only once it is collected. Since release 0.1.4.
+        /// that has expired counts only once it is collected.
         async fn list_changed(
             &self,
             request: tonic::Request<super::ListChangedRequest>,

@@ -121,13 +121,14 @@ function withBase(value, type, base) {
 }
 /** @type {(key: Key, attempts: Attempts, options: Options) => Promise<Api["WriteReply"]>} */
 export const remove = (key, attempts, options) => write(attempts, "DELETE", ...at(key, "", options));
-/** Without a read quorum, a removal would leave what it did not see. @type {(key: Key, attempts: Attempts, body: BodyInit, isOneSided: boolean) => Promise<Api["WriteReply"]>} */
-export const apply = (key, attempts, body, isOneSided) =>
-  write(
-    attempts,
-    "POST",
-    ...at(key, "/apply", { body, query: isOneSided ? { write: "one" } : { require_read_quorum: true } }),
-  );
+/**
+ * On one side of a partition, a removal needs the `context` of what it removes.
+ * @type {(key: Key, attempts: Attempts, body: BodyInit, isOneSided: boolean, context?: string) => Promise<Api["WriteReply"]>}
+ */
+export function apply(key, attempts, body, isOneSided, context) {
+  const oneSided = { query: { write: "one" }, headers: context ? { "merganser-context": context } : undefined };
+  return write(attempts, "POST", ...at(key, "/apply", { body, ...(isOneSided && oneSided) }));
+}
 /**
  * Returns a key's value as its plugin presents it. A plugin whose whole value is binary may offer the query `?json`.
  * @type {(key: Key, read?: string) => Promise<Value>}

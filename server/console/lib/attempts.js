@@ -36,7 +36,9 @@ export class Attempts {
     } catch (error) {
       if (!(error instanceof Problem)) throw error;
       if (error.isUncertain) this.#first = attempt;
-      else if (first) throw new Error(`The first attempt may have taken effect. This one failed: ${error.message}`);
+      else if (first) {
+        throw new Error(`The first attempt may have taken effect. This one failed: ${error.message}`, { cause: error });
+      }
       throw error;
     }
   }

@@ -129,10 +129,10 @@ async function edit(key, state, settings) {
 }
 
 /** @type {(key: Key, state: Api["ExplainReply"]) => void} */
-function apply(key, { policy }) {
+function apply(key, { policy, context }) {
   const [editor, side] = [valueEditor("Operation"), oneSide(policy)];
   dialog("Apply an operation", [editor.view, side.view], "Apply", async (attempts) =>
-    finish(key, api.apply(key, attempts, await editor.bytes(), side.isChosen()), "Applied."),
+    finish(key, api.apply(key, attempts, await editor.bytes(), side.isChosen(), context), "Applied."),
   );
 }
 

@@ -63,7 +63,7 @@ export async function finish(key, write, done, isDelete = false) {
     found ||
     (discarded && `${merge?.log_entry ? "Written" : "Written, but not logged"}. ${discarded}`) ||
     (unvalidated && `Written, but not validated: ${unvalidated}`) ||
-    (missed_read_quorum && "Applied without reading a quorum, so a removal may have left what others added.");
+    (missed_read_quorum && "Applied without reading a quorum, so it may not have seen earlier writes.");
   if (warning) toast(warning, "warn");
   else toast(merge?.report ? "Saved, and merged with other edits." : done);
   // The user may have moved on, and be typing elsewhere.

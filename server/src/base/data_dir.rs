@@ -7,8 +7,6 @@ use std::{fs, io};
 
 /// The file that names the directory's node and cluster.
 pub(crate) const OWNER: &str = "OWNER";
-/// The temporary file that is written, synced and then renamed to [`OWNER`].
-pub(crate) const OWNER_TEMPORARY: &str = "OWNER.tmp";
 
 /// The permissions of a file's group and of all other accounts.
 const OTHERS: u32 = 0o077;

@@ -52,7 +52,7 @@ pub enum Error {
         /// What is wrong with it.
         reason: String,
     },
-    /// The configuration does not match a directory of release 0.1.0. Its records were left as they are.
+    /// The configuration does not match a directory in the first storage format. Its records were left as they are.
     #[error(
         "{} was written by release 0.1.0 with a different `node.name` or `cluster.members`, and \
          was not migrated; start the node with the name and the members that it had under that \
@@ -104,6 +104,19 @@ pub enum Error {
         finalized: Protocol,
         /// The newest version that this node supports.
         speaks: Protocol,
+    },
+    /// The cluster is too old to be upgraded one node at a time, and a member still runs. Nothing was changed.
+    #[error(
+        "this cluster is not finalized for protocol {}, so it cannot be upgraded one node at a time, and node \
+         {member:?} at {address} does not answer as a node of this release; stop all nodes, and then start them with \
+         this release. The data is unchanged, so the earlier release still opens it",
+        Protocol::OLDEST
+    )]
+    CannotRoll {
+        /// The member's name.
+        member: String,
+        /// Its peer address.
+        address: String,
     },
     /// The configured members differ from those of the stored layout. Nothing was changed.
     #[error("this node's keys were placed for the members {}, but `cluster.members` lists others; restore \

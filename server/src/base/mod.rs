@@ -13,3 +13,5 @@ pub(crate) mod restored;
 pub(crate) mod service_manager;
 pub(crate) mod set_aside;
 pub(crate) mod signals;
+pub mod text;
+pub mod whole_file;

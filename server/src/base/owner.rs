@@ -11,11 +11,12 @@
 //! that has left the cluster.
 
 use crate::base::config::Config;
-use crate::base::data_dir::{OWNER, OWNER_TEMPORARY, sync_dir};
+use crate::base::data_dir::OWNER;
 use crate::base::error::{Error, unknown_format};
+use crate::base::whole_file::{self, ReadableBy};
 use merganser_core::model::boot::{DiskOwner, UnusableDisk};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 
 /// The marker file of a node that has left the cluster.
@@ -63,19 +64,11 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
 
 /// Writes the file unless it is up to date. The identity record must already have been checked.
 pub(crate) fn write_file(config: &Config) -> Result<(), Error> {
-    let (dir, text) = (&config.storage.dir, text(&of(config)));
-    let path = dir.join(OWNER);
+    let (path, text) = (config.storage.dir.join(OWNER), text(&of(config)));
     if fs::read_to_string(&path).is_ok_and(|there| there == text) {
         return Ok(());
     }
-    let write = || {
-        let mut file = File::create(dir.join(OWNER_TEMPORARY))?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(dir.join(OWNER_TEMPORARY), &path)?;
-        sync_dir(dir)
-    };
-    write().map_err(Error::at(&path))
+    whole_file::replace(&path, text.as_bytes(), ReadableBy::All).map_err(Error::at(&path))
 }
 
 /// Returns whether `dir` is the `storage.dir` of a node that has left its cluster.
@@ -86,14 +79,8 @@ pub fn has_left(dir: &Path) -> bool {
 /// Marks the directory as that of a node that has left. If this fails, the members notify the node again at
 /// its next start. The mark is an empty file, unless the directory still `has_keys`.
 pub(crate) fn mark_left(dir: &Path, has_keys: bool) -> io::Result<()> {
-    // The rename keeps a crash from leaving an empty mark on a directory with keys.
-    let mut file = File::create(dir.join(OWNER_TEMPORARY))?;
-    if has_keys {
-        file.write_all(b"This node was removed before it could hand over its keys.\n")?;
-    }
-    file.sync_all()?;
-    fs::rename(dir.join(OWNER_TEMPORARY), dir.join(LEFT))?;
-    sync_dir(dir)
+    let text = if has_keys { "This node was removed before it could hand over its keys.\n" } else { "" };
+    whole_file::replace(&dir.join(LEFT), text.as_bytes(), ReadableBy::All)
 }
 
 fn text(owner: &DiskOwner) -> String {

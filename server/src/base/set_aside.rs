@@ -13,7 +13,7 @@
 //! limited to [`MOST_IN_A_DAY`] a day, [`SPACING`] apart, and [`MOST_KEPT`] in total, and require as much
 //! free space as the data takes. Beyond these limits the node stops, and an operator must intervene.
 
-use crate::base::data_dir::{OWNER, OWNER_TEMPORARY, sync_dir};
+use crate::base::data_dir::{OWNER, sync_dir};
 use merganser_storage::is_database_file;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -169,7 +169,7 @@ fn database_files(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if is_database_file(&name) || name == OWNER || name == OWNER_TEMPORARY {
+        if is_database_file(&name) || name == OWNER {
             names.push(name);
         }
     }

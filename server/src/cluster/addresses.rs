@@ -7,22 +7,21 @@
 //! The announcements are kept in a file beside the data. The file is a cache: the peers restore it when it is lost.
 
 use crate::base::config::{Config, Member, is_address};
-use crate::base::data_dir::sync_dir;
+use crate::base::whole_file::{self, ReadableBy};
 use merganser_core::base::id::NodeId;
 use merganser_core::model::layout::{Layout, MEMBERS_MAX};
 use merganser_proto::internal::v1 as wire;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
 
 const FILE: &str = "addresses.json";
-const TEMPORARY: &str = "addresses.json.tmp";
 const ADDRESS_BYTES_MAX: usize = 300;
 /// Enough for all members, and as many nodes that have left or are not known here yet.
 const ANNOUNCEMENTS_MAX: usize = 2 * MEMBERS_MAX;
@@ -150,16 +149,6 @@ impl AddressBook {
         self.known.subscribe()
     }
 
-    /// Returns whether `node` has ever announced itself. Nodes of earlier releases do not.
-    pub(crate) fn has_announced(&self, node: NodeId) -> bool {
-        self.known.borrow().contains_key(&node)
-    }
-
-    /// Whether this node's peer address has ever changed.
-    pub(crate) fn has_moved(&self) -> bool {
-        self.known.borrow().get(&self.this).is_some_and(|own| own.peer_moved)
-    }
-
     /// Merges announcements from a peer. Returns whether another member has moved.
     pub(crate) fn learn(&self, announcements: impl IntoIterator<Item = (NodeId, Announcement)>) -> bool {
         let mut has_moved = false;
@@ -263,11 +252,7 @@ fn read(dir: &Path) -> Vec<Stored> {
 }
 
 fn write(dir: &Path, entries: &[Stored]) -> io::Result<()> {
-    let mut file = File::create(dir.join(TEMPORARY))?;
-    file.write_all(&serde_json::to_vec_pretty(entries)?)?;
-    file.sync_all()?;
-    fs::rename(dir.join(TEMPORARY), dir.join(FILE))?;
-    sync_dir(dir)
+    whole_file::replace(&dir.join(FILE), &serde_json::to_vec_pretty(entries)?, ReadableBy::All)
 }
 
 #[cfg(test)]

@@ -13,10 +13,11 @@ use crate::net::tls::Tls;
 use merganser_core::Node;
 use merganser_core::base::id::NodeId;
 use merganser_core::base::ring::{Arcs, Datacenter, RingNode};
-use merganser_core::model::catalog::{KeyspaceEntry, Protocol};
+use merganser_core::model::catalog::{Catalog, KeyspaceEntry, Policy, Protocol};
 use merganser_core::model::layout::{Admission, Layout};
 use merganser_proto::v1::{TopologyDatacenter, TopologyKeyspace, TopologyNode, TopologyReply};
-use std::collections::BTreeMap;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -43,6 +44,7 @@ pub(crate) struct Directory {
     /// The configuration at startup.
     config: Config,
     roster: watch::Sender<Arc<Roster>>,
+    lww_keyspaces: Mutex<BTreeSet<String>>,
 }
 
 impl Directory {
@@ -68,6 +70,7 @@ impl Directory {
             awaits_plugin: AtomicBool::new(false),
             config: config.clone(),
             roster: watch::Sender::new(Arc::new(roster)),
+            lww_keyspaces: Mutex::default(),
         }
     }
 
@@ -86,6 +89,16 @@ impl Directory {
     /// Records whether a keyspace waits for its plugin.
     pub(crate) fn follow_plugins(&self, node: &Node) {
         self.awaits_plugin.store(node.awaits_plugin(), Ordering::Relaxed);
+    }
+
+    /// Records which keyspaces have the policy `lww`.
+    pub(crate) fn follow_policies(&self, catalog: &Catalog) {
+        let lww = catalog.keyspaces.values().filter(|entry| entry.settings.policy == Policy::Lww);
+        *self.lww_keyspaces.lock() = lww.map(|entry| entry.name.clone()).collect();
+    }
+
+    pub(crate) fn is_lww(&self, keyspace: &str) -> bool {
+        self.lww_keyspaces.lock().contains(keyspace)
     }
 
     /// Returns the current members.
@@ -110,6 +123,14 @@ impl Directory {
 
     pub(crate) fn names(&self, ids: &[NodeId]) -> Vec<String> {
         ids.iter().map(|id| self.name(*id)).collect()
+    }
+
+    /// Returns how many of these nodes are members in this node's datacenter.
+    pub(crate) fn count_local(&self, ids: impl Iterator<Item = NodeId>) -> usize {
+        let roster = self.roster.borrow();
+        let datacenter_of = |id| roster.entry(id).map(|entry| &entry.member.datacenter);
+        let Some(own) = datacenter_of(self.this) else { return 0 };
+        ids.filter(|id| datacenter_of(*id) == Some(own)).count()
     }
 
     /// Returns this node's datacenter. A node that has left is still in the configured one.

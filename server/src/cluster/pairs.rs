@@ -114,7 +114,11 @@ mod tests {
 
         let with_b = pairs.with(b);
         let _link = with_b.link(7);
-        assert_eq!(pairs.awaited(&members), [c, d], "a peer of an earlier release may see anybody");
+        assert_eq!(
+            pairs.awaited(&members),
+            [c, d],
+            "a peer that has not announced its links may see anybody"
+        );
         with_b.seen.lock().links = Some([c].into());
         assert_eq!(pairs.awaited(&members), [c]);
         drop(pairs.with(c).link(8));

@@ -150,7 +150,7 @@ mod tests {
     use merganser_core::base::id::KeyspaceId;
     use merganser_core::base::ring::PlanVersion;
     use merganser_core::protocol::event::Record;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     fn replicate(body: Bytes) -> Message {
         let record = Record { head: "head".into(), body };

@@ -15,7 +15,7 @@ use merganser_core::model::layout::{Layout, Ledger};
 use merganser_core::model::storage_key;
 use merganser_core::protocol::event::Record;
 use merganser_storage::{Db, Durability};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 /// Reads the node's identity and cluster metadata, and returns a node that has not started yet. The updated
@@ -65,6 +65,8 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
     let secret = config.cluster.secret.each().last().unwrap_or_default();
     let core = CoreConfig {
         built_in: resolve::built_in(),
+        replaced: resolve::replaced(),
+        interim: resolve::interim(),
         built_in_compiled: false,
         size_checking: resolve::size_checking(),
         timeout_ms: limits.timeout_ms,

@@ -157,8 +157,8 @@ pub(crate) struct Snapshot {
     pub(crate) layout: Layout,
     /// What an operator must do about lost members.
     pub(crate) remedy: Option<Remedy>,
-    /// Whether the next change is the cluster's first, and finalizes it for the newest protocol.
-    pub(crate) is_new_cluster: bool,
+    /// The protocol for which the cluster is finalized, or will be by its next change.
+    pub(crate) coming_protocol: Protocol,
     /// This node's progress in the membership change.
     pub(crate) transfer: TransferView,
     /// On a voter: the members that have not yet reported finishing their part of the change.

@@ -1,22 +1,46 @@
-//! Runs the migration of a data directory of release 0.1.0, and refuses formats that this release does not know.
+//! Decides whether this release may open a data directory, and migrates one of format 1.
 //!
 //! [`merganser_core::protocol::migrate`] decides what to write. This module reads the records and writes the batches.
 
-use crate::base::config::Config;
+use crate::base::config::{Config, Member};
 use crate::base::error::{Error, unknown_format};
-use crate::node::{resolve, store};
+use crate::cluster::addresses::AddressBook;
+use crate::cluster::roster::Roster;
+use crate::net::tls::Tls;
+use crate::node::{peers, resolve, store};
 use bytes::Bytes;
 use merganser_core::base::id::{NodeId, PluginHash};
 use merganser_core::model::boot::Identity;
 use merganser_core::model::catalog::{PluginEntry, Revision};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::Stamp;
-use merganser_core::protocol::migrate::{Migration, Stored};
+use merganser_core::protocol::migrate::{Migration, Stored, check_formats, unfinalized_layout};
 use merganser_plugin_host::BuiltIn;
-use merganser_storage::{Db, Durability, PageRequest};
+use merganser_storage::{Db, Durability, PageRequest, Record};
+use std::collections::BTreeMap;
 
 /// Number of Merkle leaves that one batch marks as stale.
 const LEAVES_PER_BATCH: usize = if cfg!(test) { 16 } else { 16_384 };
+
+/// Refuses a directory whose own records have an unknown format, or whose cluster must stop before it is upgraded and
+/// has not. Storage has not changed a file yet.
+pub(crate) fn check(
+    config: &Config,
+    tls: Option<&Tls>,
+    records: BTreeMap<Bytes, Record>,
+) -> Result<(), Error> {
+    let records = records.into_iter().map(|(key, record)| (key, store::to_core(record))).collect();
+    check_formats(&records).map_err(|unknown| unknown_format(config, unknown))?;
+    let Some(layout) = unfinalized_layout(&records, &config.core_members()) else { return Ok(()) };
+    let addresses = AddressBook::open(config, Some(&config.storage.dir));
+    let roster = Roster::new(config, &layout, &layout.ring(), &addresses.all());
+    match peers::find_earlier_release(config, roster, tls)? {
+        Some(Member { name, peer_address, .. }) => {
+            Err(Error::CannotRoll { member: name, address: peer_address })
+        }
+        None => Ok(()),
+    }
+}
 
 /// Migrates the database if 0.1.0 wrote it. It is safe to run again after a crash at any point.
 pub(crate) fn run(config: &Config, db: &Db, renewed: &Identity) -> Result<(), Error> {

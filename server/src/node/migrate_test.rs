@@ -33,8 +33,14 @@ fn fixture(node: &str) -> (Config, SimFs) {
 }
 
 fn open(fs: &SimFs) -> Result<Db, Error> {
-    let options = Options { format_check: Some(crate::node::store::format_check()), ..Options::stepped() };
-    Ok(Db::open(Arc::new(fs.clone()), Path::new(DIR), options, Arc::new(CoreFold), Arc::new(NoSink))?.0)
+    Ok(Db::open(
+        Arc::new(fs.clone()),
+        Path::new(DIR),
+        Options::stepped(),
+        Arc::new(CoreFold),
+        Arc::new(NoSink),
+    )?
+    .0)
 }
 
 fn start(config: &Config, fs: &SimFs) -> Result<(Db, Metadata), Error> {

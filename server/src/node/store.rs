@@ -16,16 +16,15 @@ use crate::observability::metrics::Metrics;
 use crate::observability::telemetry::keys::redacted;
 use bytes::Bytes;
 use merganser_core::base::id::Ticket;
-use merganser_core::model::catalog::{Catalog, Compaction, Protocol};
+use merganser_core::model::catalog::{Catalog, Compaction};
 use merganser_core::model::storage_key;
 use merganser_core::protocol::event::{self, PageWanted, StorageFailure};
-use merganser_core::protocol::migrate;
 use merganser_storage::{
-    Background, CommitSink, Db, Durability, Error, Expiry, Fold, FoldError, FormatCheck, KeySpan, Lookup, Op,
-    Options, Page, PageRequest, Priority, Record, Step, Winner, Write,
+    Background, CommitSink, Db, Durability, Error, Expiry, Fold, FoldError, KeySpan, Lookup, Op, Options,
+    Page, PageRequest, Priority, Record, Step, Winner, Write,
 };
 use parking_lot::Mutex;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use std::ops::Bound;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -74,19 +73,12 @@ pub(crate) fn options(config: &config::Storage, background: Background, random: 
         sync_interval: Duration::from_millis(config.sync_interval_ms),
         open_files_max: descriptors::open_tables_max(),
         hash_seed,
-        format_check: Some(format_check()),
         ..Options::default()
     }
 }
 
-/// Tells the engine which formats it may write, and which keys are leveled. It stores neither.
+/// Tells the engine which keys are leveled, which it does not store.
 pub(crate) fn follow(db: &Db, catalog: &Catalog) {
-    if catalog.protocol() >= Protocol::V6 {
-        db.enable_value_files();
-    }
-    if catalog.protocol() >= Protocol::V9 {
-        db.enable_log_deltas();
-    }
     let leveled = catalog.keyspaces.values().filter(|entry| entry.settings.compaction == Compaction::Leveled);
     db.set_leveled(spans(leveled.map(|entry| storage_key::objects(entry.id)).collect()));
 }
@@ -395,17 +387,6 @@ impl Drop for Threads {
     }
 }
 
-/// Makes storage refuse a directory with an unknown record before it changes any file.
-pub(super) fn format_check() -> FormatCheck {
-    FormatCheck {
-        keys: migrate::checked_keys(),
-        check: |records| {
-            let records = records.into_iter().map(|(key, record)| (key, to_core(record))).collect();
-            migrate::check_formats(&records).map_err(|unknown| unknown.to_string())
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -423,6 +404,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Default::default(),
             ancestry: None,
         };
         let register = Register::of(Dot { actor: ActorId(1), counter: millis }, version);

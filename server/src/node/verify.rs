@@ -6,12 +6,10 @@
 use crate::base::clock::Clock;
 use crate::base::config::Config;
 use crate::base::niceness;
-use crate::cluster::finalized::Finalized;
 use crate::node::inbox::{DriverHandle, Input};
 use crate::node::store;
 use bytes::Bytes;
 use merganser_core::base::id::Millis;
-use merganser_core::model::catalog::Protocol;
 use merganser_core::model::pass::{Pass, PassRate};
 use merganser_core::model::storage_key;
 use merganser_storage::{Damage, Db, Durability, VerifyCursor};
@@ -43,7 +41,6 @@ pub(crate) struct Verifier {
 struct Shared {
     pace: Mutex<PassRate>,
     progress: Mutex<Progress>,
-    finalized: Arc<Finalized>,
 }
 
 /// The progress of the verifier, for operators.
@@ -61,14 +58,13 @@ impl Verifier {
         driver: &DriverHandle,
         config: &Config,
         wall: fn() -> Duration,
-        finalized: &Arc<Finalized>,
     ) -> std::io::Result<Verifier> {
         let (stop, stopped) = mpsc::channel();
         let pace = Mutex::new(PassRate {
             period_ms: config.repair.scrub_period_h * 3_600_000,
             bytes_per_s: config.repair.scrub_mb_per_s << 20,
         });
-        let shared = Arc::new(Shared { pace, progress: Mutex::default(), finalized: Arc::clone(finalized) });
+        let shared = Arc::new(Shared { pace, progress: Mutex::default() });
         let (db, driver, of_thread) = (db.clone(), driver.clone(), Arc::clone(&shared));
         let offset_ms = config.node.clock_offset_ms;
         let thread = std::thread::Builder::new()
@@ -123,7 +119,7 @@ fn run(db: &Db, driver: &DriverHandle, shared: &Shared, mut clock: Clock, stoppe
             total_bytes = db.metrics().table_bytes;
         }
         let step_began = Instant::now();
-        let bytes = step(db, &mut pass, clock.now(), shared.finalized.get(), STEP_BYTES);
+        let bytes = step(db, &mut pass, clock.now(), STEP_BYTES);
         let pace = *shared.pace.lock();
         *shared.progress.lock() = Progress { bytes: pass.bytes, deadline: pass.deadline(pace.period_ms) };
         rest =
@@ -140,7 +136,7 @@ fn load(db: &Db, now: Millis) -> Pass {
 }
 
 /// Verifies the next blocks, beginning a pass if none is in progress. Returns the number of bytes read.
-fn step(db: &Db, pass: &mut Pass, now: Millis, finalized: Protocol, budget_bytes: u64) -> u64 {
+fn step(db: &Db, pass: &mut Pass, now: Millis, budget_bytes: u64) -> u64 {
     let cursor = pass.position.as_deref().and_then(VerifyCursor::decode).unwrap_or_default();
     if cursor == VerifyCursor::default() {
         pass.begin(now, cursor.encode().into());
@@ -157,7 +153,7 @@ fn step(db: &Db, pass: &mut Pass, now: Millis, finalized: Protocol, budget_bytes
     // Damage is known only in memory, so a restart must continue before it.
     let should_save = if next.is_some() { db.damaged().is_empty() } else { pass.is_saved() };
     if should_save
-        && let Some(op) = pass.save(storage_key::verifier_pass(), now, finalized)
+        && let Some(op) = pass.save(storage_key::verifier_pass(), now)
         && let Err(error) = db.write(vec![store::op(op)], Durability::None)
     {
         tracing::debug!(%error, "verify");
@@ -232,7 +228,7 @@ mod tests {
                 restarts += 1;
             }
             now = now.after(1_000);
-            read += step(&db, &mut pass, now, Protocol::V9, 1);
+            read += step(&db, &mut pass, now, 1);
             assert!(read <= total * 11 / 10, "{read} of {total}");
         }
         assert_eq!((restarts, pass.bytes), (5, total));
@@ -247,7 +243,7 @@ mod tests {
             pass = load(&db, now);
             for _ in 0..1_000 {
                 now = now.after(1_000);
-                step(&db, &mut pass, now, Protocol::V9, 1);
+                step(&db, &mut pass, now, 1);
                 if !db.damaged().is_empty() || pass.position.is_none() {
                     break;
                 }

@@ -3,6 +3,7 @@
 use crate::cluster::access::Requester;
 use crate::cluster::roster::Roster;
 use crate::node::inbox::ReplyTo;
+use crate::node::resolve;
 use crate::services::keyspaces::{KeyspacesService, audited_settings, may_set};
 use crate::services::messages::problem::node_stopping;
 use crate::services::messages::{convert, copies, problem};
@@ -13,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use merganser_core::base::limits::RECORD_BYTES_MAX;
 use merganser_core::base::ring::Slot;
 use merganser_core::base::wire::{Malformed, Reader};
-use merganser_core::model::catalog::{Change, KeyspaceEntry, Restore, Right, Settings};
+use merganser_core::model::catalog::{Change, KeyspaceEntry, Protocol, Restore, Right, Settings};
 use merganser_core::model::request::{
     BackupScope, Changes, KeyExport, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX,
     SCAN_PAGE_BYTES_MAX, Scan, Segment, Show, Sloppiness, UnknownSlots, Want,
@@ -251,17 +252,23 @@ impl Backups for BackupsService {
             name => Vec::from_iter(self.find(&requester, name).await?),
         };
         let has_several_datacenters = self.shared.directory.roster().has_several_datacenters();
+        let logs_by_default = self.shared.directory.finalized.get() >= Protocol::V11;
         let describe = |mut view: KeyspaceView| {
             let settings = &mut view.entry.settings;
             // Without explicit copies, a restore would spread a keyspace of `default` to every datacenter.
             if has_several_datacenters {
                 settings.copies = Some(settings.replication_factor());
             }
-            v1::DescribedKeyspace {
-                restored_from: settings.restore.as_ref().map(|it| it.source.clone()).unwrap_or_default(),
-                id: view.entry.id.0,
-                keyspace: Some(self.keyspaces.to_proto(&requester, view)),
+            let restored_from = settings.restore.as_ref().map(|it| it.source.clone()).unwrap_or_default();
+            // Such a keyspace has not declined a log. It gets the default in a restore, as it does in a finalization.
+            let awaits_log =
+                !logs_by_default && !settings.merge_at_write && settings.conflict_log_ms.is_none();
+            let id = view.entry.id.0;
+            let mut keyspace = self.keyspaces.to_proto(&requester, view);
+            if let Some(settings) = keyspace.settings.as_mut().filter(|_| awaits_log) {
+                settings.conflict_log_ms = None;
             }
+            v1::DescribedKeyspace { restored_from, id, keyspace: Some(keyspace) }
         };
         let described = views.into_iter().map(describe);
         let is_open =
@@ -386,13 +393,9 @@ impl Backups for BackupsService {
         let v1::CreateKeyspaceRequest { name, settings, allow_unlawful_plugin } =
             keyspace.unwrap_or_default();
         let mut settings = settings.unwrap_or_default();
-        // A backup of an earlier release lacks this setting, and must not get the default of new keyspaces.
+        // Saved settings without this field mean merging at read, whatever the default of new keyspaces is.
         if settings.merge == i32::from(v1::Merge::Unspecified) {
             settings.set_merge(v1::Merge::Read);
-        }
-        // As in a finalization: in earlier releases only a keyspace that merges at write had a log to decline.
-        if settings.merge() == v1::Merge::Read && settings.conflict_log_ms == Some(0) {
-            settings.conflict_log_ms = None;
         }
         may_set(&requester, &name, &settings, allow_unlawful_plugin)?;
         place(&mut settings, &self.shared.directory.roster())?;
@@ -407,8 +410,13 @@ impl Backups for BackupsService {
             if let Some(view) = self.find(&requester, &name).await? {
                 return is_finished(&view.entry, &source);
             }
+            let saved =
+                resolve::replaced().into_keys().find(|hash| settings.policy.ends_with(&hash.to_string()));
             let mut settings = self.keyspaces.initial_settings(settings).await?;
-            settings.restore = Some(Restore { source, epoch: policy_epoch, is_complete: false });
+            // A module that takes the place of a replaced one must validate the states again.
+            let is_replaced = saved.zip(settings.policy.plugin()).is_some_and(|(saved, it)| saved != it.hash);
+            let epoch = policy_epoch.saturating_add(u64::from(is_replaced));
+            settings.restore = Some(Restore { source, epoch, is_complete: false });
             let create = AdminRequest::CreateKeyspace { name, settings, allow_unlawful_plugin };
             self.keyspaces.views(&requester, create).await.map(|_| false)
         };

@@ -49,7 +49,7 @@ pub(super) async fn check_settings(
 /// Waits until this node has compiled a module that was uploaded.
 pub(super) async fn await_module(host: &Host, hash: PluginHash) -> Result<(), Status> {
     let until = Instant::now() + MODULE_WAIT;
-    let is_built_in = host::built_in().iter().any(|known| known.hash.0 == hash.0);
+    let is_built_in = host::find_embedded(host::PluginHash(hash.0)).is_some();
     while !is_built_in && !host.contains(&host::PluginHash(hash.0)) {
         if Instant::now() > until {
             return Err(not_now("this node is still compiling the plugin, which must check the change"));
@@ -89,9 +89,7 @@ pub(super) fn check(code: &DryRun, keyspace: &str, settings: &Settings) -> Resul
 /// Returns the code of a plugin of the cluster. A built-in one is compiled if necessary.
 pub(super) fn code(host: &Arc<Host>, hash: PluginHash) -> Result<DryRun, Status> {
     let hash = host::PluginHash(hash.0);
-    if let Some(built_in) =
-        host::built_in().iter().find(|plugin| plugin.hash == hash && !host.contains(&hash))
-    {
+    if let Some(built_in) = host::find_embedded(hash).filter(|_| !host.contains(&hash)) {
         host.load_with(built_in.wasm, Priority::Caller).map_err(not_now)?;
     }
     host.dry_run(&hash).ok_or_else(|| {

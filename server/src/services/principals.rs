@@ -7,14 +7,14 @@ use crate::base::error::Error;
 use crate::cluster::access::{FirstOperator, Requester, Who, new_token};
 use crate::services::messages::problem::{self, node_stopping};
 use crate::services::shared::Shared;
-use merganser_core::model::catalog::{ANYONE, AccessToken, Grant, InvalidGrant, Principal, TokenHash};
+use merganser_core::model::catalog::{ANYONE, AccessToken, Grant, InvalidGrant, Principal, Right, TokenHash};
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, PrincipalChange, PrincipalsView};
 use merganser_proto::v1::principals_server::Principals;
 use merganser_proto::v1::{self, PrincipalReply};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 /// Implements `merganser.v1.Principals`.
 pub(crate) struct PrincipalsService {
@@ -66,6 +66,24 @@ fn grants(field: &'static str, rights: &[String]) -> Result<BTreeSet<Grant>, Sta
     grants.map_err(|error| problem::invalid(field, error.to_string()))
 }
 
+/// Returns whether a grant is of a right that stored users may have, but that no call asks for.
+fn is_unused(grant: &Grant) -> bool {
+    matches!(grant.right, Right::Feed | Right::Approve)
+}
+
+fn new_grants(field: &'static str, rights: &[String]) -> Result<BTreeSet<Grant>, Status> {
+    let grants = grants(field, rights)?;
+    match grants.iter().find(|grant| is_unused(grant)) {
+        Some(grant) => Err(problem::invalid(
+            field,
+            format!(
+                "`{grant}` cannot be granted: a change feed needs the right `read`, and plugins need no approval"
+            ),
+        )),
+        None => Ok(grants),
+    }
+}
+
 fn to_proto(principal: &Principal) -> v1::Principal {
     let token = |token: &AccessToken| v1::Token {
         id: token.hash.to_string(),
@@ -73,7 +91,7 @@ fn to_proto(principal: &Principal) -> v1::Principal {
     };
     v1::Principal {
         name: principal.name.clone(),
-        rights: principal.grants.iter().map(Grant::to_string).collect(),
+        rights: principal.grants.iter().filter(|grant| !is_unused(grant)).map(Grant::to_string).collect(),
         tokens: principal.tokens.iter().map(token).collect(),
     }
 }
@@ -87,7 +105,7 @@ impl Principals for PrincipalsService {
     async fn add(&self, call: Request<v1::AddPrincipalRequest>) -> Result<Response<PrincipalReply>, Status> {
         let requester = Requester::of(&call)?;
         let v1::AddPrincipalRequest { name, rights, without_token, expires_in_ms } = call.into_inner();
-        let grants = grants("rights", &rights)?;
+        let grants = new_grants("rights", &rights)?;
         let has_token = !without_token && name != ANYONE;
         let text = if has_token { new_token().map_err(|error| failed(&error))? } else { String::new() };
         let token = has_token.then(|| self.token(&text, expires_in_ms));
@@ -117,9 +135,15 @@ impl Principals for PrincipalsService {
         let requester = Requester::of(&call)?;
         let v1::UpdatePrincipalRequest { name, grant, revoke } = call.into_inner();
         let change =
-            PrincipalChange::Set { grant: grants("grant", &grant)?, revoke: grants("revoke", &revoke)? };
+            PrincipalChange::Set { grant: new_grants("grant", &grant)?, revoke: grants("revoke", &revoke)? };
         let what = json!({ "principal": name, "grant": grant, "revoke": revoke });
-        Ok(Response::new(self.change(&requester, name, what, change).await?))
+        let is_anyone = name == ANYONE;
+        match self.change(&requester, name, what, change).await {
+            Err(status) if is_anyone && status.code() == Code::NotFound => Err(Status::not_found(format!(
+                "`{ANYONE}` has no rights yet; give it the first ones as in `merganser user add {ANYONE} read:carts`"
+            ))),
+            reply => reply.map(Response::new),
+        }
     }
 
     async fn renew(&self, call: Request<v1::RenewTokenRequest>) -> Result<Response<PrincipalReply>, Status> {

@@ -3,14 +3,11 @@
 //! Two users may choose the same id, such as `order-17`, and core would take the second write for a retry. So
 //! core gets an id whose prefix also depends on the user. The counter stays, to keep a client's ids consecutive.
 
-use crate::cluster::finalized::Finalized;
 use bytes::Bytes;
 use merganser_core::base::id::RequestId;
-use merganser_core::model::catalog::Protocol;
 use merganser_core::model::request::{Operation, Problem, Request};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
-use std::sync::Arc;
+use rand::{RngExt, SeedableRng};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// No client counts this far, and all but one in 65,536 random ids are above it.
@@ -18,9 +15,6 @@ const SEQUENCE_MAX: u64 = 1 << 48;
 
 /// The part of an id before its counter.
 const PREFIX_BYTES: usize = 8;
-/// Ids belong to their user once this protocol is finalized. Before that, a retry may go to a node of an earlier
-/// release, which must recognize it.
-const SCOPED_SINCE: Protocol = Protocol::V8;
 
 /// The warning for a client whose operations carry random ids.
 pub(super) const RANDOM_ID_WARNING: &str = "the request id looks random; each such id adds 20 bytes to the key's state, and only the last 4,096 \
@@ -32,7 +26,6 @@ pub(super) const RANDOM_ID_WARNING: &str = "the request id looks random; each su
 pub(crate) struct RequestIds {
     /// Assigned ids are in sequence from a random start.
     next: AtomicU64,
-    finalized: Arc<Finalized>,
 }
 
 /// The ids of one user, or those that all callers without a user share.
@@ -42,12 +35,12 @@ pub(crate) struct UserIds<'a> {
 }
 
 impl RequestIds {
-    pub(crate) fn new(seed: [u8; 32], finalized: Arc<Finalized>) -> RequestIds {
-        RequestIds { next: AtomicU64::new(StdRng::from_seed(seed).random()), finalized }
+    pub(crate) fn new(seed: [u8; 32]) -> RequestIds {
+        RequestIds { next: AtomicU64::new(StdRng::from_seed(seed).random()) }
     }
 
     pub(super) fn of_user(&self, user: Option<String>) -> UserIds<'_> {
-        UserIds { next: &self.next, user: user.filter(|_| self.finalized.get() >= SCOPED_SINCE) }
+        UserIds { next: &self.next, user }
     }
 }
 
@@ -94,12 +87,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefix_depends_on_the_user_once_finalized() {
+    fn prefix_depends_on_the_user() {
         let ids = RequestIds::default();
         let given = Bytes::from("prefix--counter-");
         let id = |user: Option<&str>| ids.of_user(user.map(String::from)).of(&given).unwrap().0;
-        assert_eq!(id(Some("ada")), given[..]);
-        ids.finalized.set(SCOPED_SINCE);
         assert_eq!(id(None), given[..]);
         assert_eq!(id(Some("ada"))[..PREFIX_BYTES], blake3::hash(b"prefix--ada").as_bytes()[..PREFIX_BYTES]);
         assert_eq!(id(Some("ada"))[PREFIX_BYTES..], given[PREFIX_BYTES..]);

@@ -46,12 +46,9 @@ pub(crate) struct Shared {
 impl Shared {
     /// Returns the protocol for which the cluster is finalized, or will be by its next change.
     pub(crate) async fn coming_protocol(&self) -> Result<Protocol, Status> {
-        if self.directory.finalized.get() < Protocol::NEWEST
-            && self.driver.snapshot().await.ok_or_else(node_stopping)?.is_new_cluster
-        {
-            return Ok(Protocol::NEWEST);
+        match self.directory.finalized.get() {
+            Protocol::NEWEST => Ok(Protocol::NEWEST),
+            _ => Ok(self.driver.snapshot().await.ok_or_else(node_stopping)?.coming_protocol),
         }
-        // Another call may have made the first change meanwhile.
-        Ok(self.directory.finalized.get())
     }
 }

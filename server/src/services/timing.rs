@@ -41,11 +41,21 @@ pub(crate) struct Arrival {
     pub(crate) waited_ms: u64,
 }
 
-/// The deadline of a call, less the margin.
+/// The deadline of a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
     arrival: Arrival,
+    /// The time until the deadline, less the margin.
     timeout_ms: u64,
+    /// The whole time, unless the call is a stream, whose requests are sent later.
+    whole_ms: Option<u64>,
+}
+
+impl Deadline {
+    /// Returns this deadline for the requests of a stream.
+    pub(crate) fn of_stream(self) -> Deadline {
+        Deadline { whole_ms: None, ..self }
+    }
 }
 
 impl RequestClock {
@@ -72,15 +82,17 @@ impl RequestClock {
 
     /// Returns the deadline of a call that begins now, and whose client waits for `ms`.
     pub(crate) fn deadline(&self, ms: u64) -> Deadline {
-        Deadline { arrival: self.now(), timeout_ms: ms - (ms / 5).min(MARGIN_MS_MAX) }
+        Deadline { arrival: self.now(), whole_ms: Some(ms), timeout_ms: ms - (ms / 5).min(MARGIN_MS_MAX) }
     }
 
-    /// Sets the timeout of a request, and the `until` of a write that has none.
+    /// Sets the timeout of a request, the `until` of a write that has none, and how long before that it was sent.
     pub(crate) fn fit(&self, request: &mut Request, arrival: Arrival, deadline: Option<Deadline>) {
         let now = arrival.at;
+        let whole_ms = deadline.and_then(|deadline| deadline.whole_ms);
+        let wait_ms = request.timeout_ms.into_iter().chain(whole_ms).min().unwrap_or(self.timeout_ms);
         let timeout_ms = request.timeout_ms.unwrap_or(self.timeout_ms).min(self.timeout_ms_max);
         let mut until = now.implied_until(arrival.waited_ms, timeout_ms);
-        if let Some(Deadline { arrival: call, timeout_ms: call_ms }) = deadline {
+        if let Some(Deadline { arrival: call, timeout_ms: call_ms, .. }) = deadline {
             let left_ms = (call.at.running_ms + call_ms).saturating_sub(now.running_ms);
             if let Operation::Watch(Watch { wait_ms, .. }) | Operation::Changes(Changes { wait_ms, .. }) =
                 &mut request.operation
@@ -98,8 +110,15 @@ impl RequestClock {
         let is_mistaken = |given: Uptime| {
             given.boot_id == now.boot_id && given.running_ms > now.running_ms + UNTIL_AHEAD_MS_MAX
         };
-        if request.operation.is_write() && request.until.is_none_or(is_mistaken) {
-            request.until = Some(until);
+        if !request.operation.is_write() {
+            return;
+        }
+        if request.until.is_none_or(is_mistaken) {
+            let began = deadline.filter(|_| whole_ms.is_some()).map_or(arrival, |call| call.arrival);
+            let sent_ms = began.at.running_ms.saturating_sub(began.waited_ms);
+            (request.until, request.lead_ms) = (Some(until), Some(until.running_ms.saturating_sub(sent_ms)));
+        } else {
+            request.lead_ms = Some(wait_ms);
         }
     }
 }
@@ -162,6 +181,32 @@ mod tests {
         ] {
             let put = v1::PutRequest { timeout_ms, ..Default::default() };
             assert_eq!(fitted(&clock, put, grpc_timeout), expected, "{timeout_ms} {grpc_timeout}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_was_sent_as_long_before_its_until_as_its_sender_waits() {
+        let clock = clock();
+        let until = Some(v1::Moment { session: BOOT_ID, running_ms: 700, store_by_ms: 0 });
+        let (short, long) = (clock.deadline(1_000), clock.deadline(5_000));
+        // The message arrives after the headers.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        for (until, timeout_ms, deadline, expected) in [
+            (None, 0, None, 2_000),
+            (None, 0, Some(short), 800),
+            (None, 0, Some(long), 2_050),
+            (None, 0, Some(long.of_stream()), 2_000),
+            (None, u32::MAX, None, 60_000),
+            (until, 900, Some(short), 900),
+            (until, 5_000, Some(short), 1_000),
+            (until, 0, Some(long), 5_000),
+            (until, 0, Some(long.of_stream()), 2_000),
+            (until, 0, None, 2_000),
+        ] {
+            let put = v1::PutRequest { until, timeout_ms, ..Default::default() };
+            let mut request = convert::put(put, &RequestIds::default().of_user(None)).unwrap();
+            clock.fit(&mut request, clock.now(), deadline);
+            assert_eq!(request.lead_ms, Some(expected), "{until:?} {timeout_ms} {deadline:?}");
         }
     }
 

@@ -85,6 +85,9 @@ async fn local_levels_and_conflict_tools_work_without_the_other_datacenter() {
     assert_eq!(tried.is(200).json()["findings"][0]["after"]["content"]["value"], "tea");
     let choice =
         json!({ "context": http.get(&key("a/explain")).await.is(200).json()["context"], "value": "both" });
-    http.send("POST", &key("a/resolve"), &[], choice.to_string()).await.is(200);
+    // A resolution is a checked write, and needs a majority of both datacenters' copies.
+    http.send("POST", &key("a/resolve"), &[], choice.to_string()).await.refused(503, "not_enough_replicas");
+    let context = [("merganser-context", choice["context"].as_str().unwrap())];
+    http.send("PUT", &key("a"), &context, "both").await.is(200);
     assert_eq!(http.get(&key("a")).await.is(200).body, "both");
 }

@@ -130,6 +130,8 @@ async fn patch_needs_both_rights() {
 #[ignore = "long: compiles plugins on new nodes"]
 async fn missing_base_is_asked_for() {
     let (mut cluster, http, created) = with_document().await;
+    // The value of a checked write stays pinned for a minute after a merged one.
+    let created = put_title(&http, "a", &created, "draft").await.is(200);
     for count in 1..=40 {
         set(&http, json!({ "count": count })).await;
     }
@@ -189,9 +191,7 @@ async fn merged_put_claims_nothing_unseen() {
     assert_eq!(merged.header("etag"), "");
     let patched = http.send("PATCH", &key("b"), &[MERGE_PATCH], r#"{"unseen":true}"#).await.is(200);
     for (path, written) in [(key("a"), merged), (key("b"), patched)] {
-        let deleted =
-            http.send("DELETE", &path, &[("merganser-context", written.context())], "").await.is(200);
-        assert!(deleted.header("merganser-warning").contains("may still have a value"));
+        http.send("DELETE", &path, &[("merganser-context", written.context())], "").await.is(412);
         assert_eq!(http.get(&path).await.is(200).json()["unseen"], true);
     }
 }

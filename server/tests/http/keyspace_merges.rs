@@ -66,7 +66,7 @@ async fn plugin_judges_its_configuration() {
     send(&http, "PATCH", "k", json!({ "plugin_config": good })).await.is(200);
     for (method, path, body) in [
         ("PATCH", "k", json!({ "plugin_config": typo })),
-        ("PUT", "new", json!({ "policy": "json-merge-0.1.2", "plugin_config": typo })),
+        ("PUT", "new", json!({ "policy": "json-merge", "plugin_config": typo })),
         ("POST", "k/conflicts/dry-run", json!({ "plugin": "json-merge", "plugin_config": typo })),
     ] {
         let refusal = send(&http, method, path, body).await.refused(400, "invalid_argument");

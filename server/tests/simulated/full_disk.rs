@@ -146,9 +146,11 @@ fn a_full_majority_takes_deletes_and_changes() {
         async |world| {
             let client = world.connect(1).await?;
             let admin = client.admin();
-            admin
-                .create_keyspace("lww", KeyspaceSettings { policy: "lww".into(), ..Default::default() })
-                .await?;
+            for name in ["lww", "spare"] {
+                admin
+                    .create_keyspace(name, KeyspaceSettings { policy: "lww".into(), ..Default::default() })
+                    .await?;
+            }
             let [registers, keys] = ["lww", "k"].map(|name| client.keyspace(name).with_write(Quorum::All));
             registers.put_blind("key", "value").await?;
             keys.put_blind("key", "seen").await?;
@@ -185,6 +187,12 @@ fn a_full_majority_takes_deletes_and_changes() {
             // Something else takes the reserve too.
             for name in ["b", "c"] {
                 world.limit_disk(name, Some(0));
+            }
+            // Deletes use up the space that the files of the logs still have, until neither node stores one.
+            let (majority, mut deleted) = (client.keyspace("spare").with_write(Quorum::Majority), 0);
+            while majority.delete_blind(format!("absent-{deleted}")).await.is_ok() {
+                deleted += 1;
+                assert!(deleted < 1_000, "the logs never got full");
             }
             let error = admin.truncate_keyspace("k").await.unwrap_err();
             assert!(

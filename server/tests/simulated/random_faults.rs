@@ -8,7 +8,7 @@ use super::{NAMES, World, elapsed, heal, hold, others, pass, run_scenario};
 use merganser_client::{Client, Error, Quorum};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;

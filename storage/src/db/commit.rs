@@ -6,7 +6,6 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -146,8 +145,7 @@ impl Inner {
     /// Returns each operation's body for the memtable, and the delta that replaces it in the log, if any.
     fn pack_bodies(&self, writes: &[Queued], deltas: &mut DeltaEncoder) -> Vec<(Body, Option<Delta>)> {
         let ops = || writes.iter().flat_map(|write| &write.ops);
-        let tries_deltas =
-            self.log_deltas.load(Ordering::Relaxed) && ops().any(|op| deltas.is_large(op.body_bytes()));
+        let tries_deltas = ops().any(|op| deltas.is_large(op.body_bytes()));
         let mut bases = tries_deltas.then(StagedBases::default);
         let mut packed = Vec::with_capacity(ops().count());
         for write in writes {

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::Inner;
 use super::background::POLL_INTERVAL;
@@ -164,8 +163,7 @@ impl Inner {
             let is_outdated = |table: &Table| {
                 let properties = &table.meta().properties;
                 let is_oldest = runs.last().is_some_and(|run| run.sequences() == table.sequences());
-                let is_old_format =
-                    properties.value_refs.is_none() && self.value_files.load(Ordering::Relaxed);
+                let is_old_format = properties.value_refs.is_none();
                 self.is_outdated(table) || is_old_format || (is_oldest && properties.removes > 0)
             };
             let Some(job) = plan.next_job(&runs, self.job_bytes_max(), &is_outdated) else { return Ok(jobs) };

@@ -115,12 +115,9 @@ impl Inner {
         self.maybe_rotate_manifest(manifest_state)
     }
 
-    /// Replaces a long manifest, or one with too low a format version, with a snapshot. If that fails, the
-    /// old manifest stays in use.
+    /// Replaces a long manifest with a snapshot. If that fails, the old manifest stays in use.
     fn maybe_rotate_manifest(&self, manifest_state: &mut ManifestState) -> Result<(), Error> {
-        if !manifest_state.manifest.is_long(self.options.manifest_bytes_max)
-            && !manifest_state.manifest.needs_newer_version(&manifest_state.levels)
-        {
+        if !manifest_state.manifest.is_long(self.options.manifest_bytes_max) {
             return Ok(());
         }
         let number = self.files.new_number();
@@ -200,7 +197,6 @@ impl Inner {
     pub(super) fn table_options(&self, zstd_level: i32) -> TableOptions {
         let options = &self.options;
         TableOptions {
-            value_files: self.value_files.load(Ordering::Relaxed),
             partition_blocks: options.partition_blocks,
             block_bytes: options.block_bytes,
             large_value_bytes: options.large_value_bytes,

@@ -17,22 +17,23 @@ mod ballast;
 mod commit;
 mod compact;
 mod export;
-mod format_check;
 mod idle;
 mod ingest;
 mod install;
 mod pace;
 mod page;
+mod preview;
 mod queue;
 mod read;
 mod read_state;
-mod recovery;
+pub(crate) mod recovery;
 mod remove;
 mod repair;
 mod replay;
 mod scan;
 mod schedule;
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -55,7 +56,6 @@ use crate::table::files::Files;
 use crate::table::health::Damage;
 
 pub use export::{Export, Exported};
-pub use format_check::FormatCheck;
 pub use ingest::StagedTable;
 pub use page::{Page, PageRequest};
 pub use recovery::Recovery;
@@ -138,10 +138,6 @@ struct Inner {
     schedule: Mutex<Schedule>,
     zones: Mutex<Arc<[Zone]>>,
     pacing: Pacing,
-    /// Whether new tables have format version 2.
-    value_files: AtomicBool,
-    /// Whether bodies may be logged as deltas.
-    log_deltas: AtomicBool,
     rereads: Arc<Rereads>,
     hash_seed: u64,
     /// The time last passed to `set_clock`.
@@ -164,14 +160,28 @@ impl Db {
         fold: Arc<dyn Fold>,
         sink: Arc<dyn CommitSink>,
     ) -> Result<(Db, Recovery), Error> {
-        let (inner, recovery) = recovery::open(fs, dir, options, fold, sink)?;
+        Db::open_checked(fs, dir, options, fold, sink, &[], |_| Ok(()))
+    }
+
+    /// Like [`Db::open`], but lets `check` refuse the database before any file is changed. It receives the records of
+    /// those `keys` that exist and are not damaged. The keys must only ever be put or removed, never merged.
+    pub fn open_checked<E: From<Error>>(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        options: Options,
+        fold: Arc<dyn Fold>,
+        sink: Arc<dyn CommitSink>,
+        keys: &[Bytes],
+        check: impl FnOnce(BTreeMap<Bytes, Record>) -> Result<(), E>,
+    ) -> Result<(Db, Recovery), E> {
+        let (inner, recovery) = recovery::open(fs, dir, options, fold, sink, keys, check)?;
         let inner = Arc::new(inner);
         let handle = Arc::new(Handle { inner: inner.clone(), threads: Mutex::default() });
         if let Background::Threads { compaction } = inner.options.background {
             let started = background::start_threads(&inner, compaction.max(1), &handle.threads);
             if let Err(error) = started {
                 inner.stop();
-                return Err(Error::io("start threads for", dir, error));
+                return Err(Error::io("start threads for", dir, error).into());
             }
         }
         Ok((Db { inner, handle }, recovery))
@@ -274,19 +284,6 @@ impl Db {
     /// the first call.
     pub fn set_clock(&self, now_ms: u64) {
         self.inner.now_ms.store(now_ms, Ordering::Relaxed);
-    }
-
-    /// From now on, writes large bodies to value files, and tables with partitioned indexes and filters.
-    /// Releases without these formats then refuse the database. Existing tables are converted as they are
-    /// compacted. A database that has such a table opens with this enabled.
-    pub fn enable_value_files(&self) {
-        self.inner.value_files.store(true, Ordering::Relaxed);
-    }
-
-    /// Until the database is closed, logs a large body as a delta if it resembles its key's previous one. Releases
-    /// without that format refuse the database while a log with a delta has not been flushed.
-    pub fn enable_log_deltas(&self) {
-        self.inner.log_deltas.store(true, Ordering::Relaxed);
     }
 
     /// Sets the key spans that use leveled compaction. All other keys use size-tiered compaction, as all keys do

@@ -5,11 +5,12 @@
 //! unreadable table is marked as damaged, and the open continues. Corruption in the manifest, or in the
 //! durable part of a log, fails the open.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use super::Inner;
@@ -28,7 +29,7 @@ use crate::levels::Levels;
 use crate::levels::manifest::{self, ManifestWriter};
 use crate::names::{self, FileKind, file_kind};
 use crate::options::Options;
-use crate::record::{CommitSink, Fold};
+use crate::record::{CommitSink, Fold, Record};
 use crate::reread::Rereads;
 use crate::table::files::Files;
 use crate::table::{SortedRun, Table, TableMeta};
@@ -63,13 +64,15 @@ pub struct Recovery {
     pub full: bool,
 }
 
-pub(super) fn open(
+pub(super) fn open<E: From<Error>>(
     fs: Arc<dyn Fs>,
     dir: &Path,
     options: Options,
     fold: Arc<dyn Fold>,
     sink: Arc<dyn CommitSink>,
-) -> Result<(Inner, Recovery), Error> {
+    keys: &[Bytes],
+    check: impl FnOnce(BTreeMap<Bytes, Record>) -> Result<(), E>,
+) -> Result<(Inner, Recovery), E> {
     fs.create_dir(dir).map_err(|e| Error::io("create", dir, e))?;
     let lock = fs.lock(&dir.join(names::LOCK)).map_err(|error| match error.kind() {
         std::io::ErrorKind::WouldBlock => Error::Locked { dir: dir.to_owned() },
@@ -105,9 +108,7 @@ pub(super) fn open(
     let logs = find_logs(fs.as_ref(), dir, &files, levels.log_floor)?;
     check_logs(dir, &files, &logs, &levels, recovery.created)?;
     let logs = read_all(dir, logs, &mut recovery)?;
-    if let Some(check) = &options.format_check {
-        check.run(dir, &logs, &runs)?;
-    }
+    check(super::preview::records(keys, &logs, &runs)?)?;
     // Up to here no file was changed.
     let files = remove_unfinished(fs.as_ref(), dir, files, &mut recovery)?;
     // Free space first, because the new log may need it.
@@ -145,8 +146,6 @@ pub(super) fn open(
     let inner = Inner {
         fs,
         dir: dir.to_owned(),
-        value_files: AtomicBool::new(options.value_files || levels.has_value_files()),
-        log_deltas: AtomicBool::new(options.log_deltas),
         options,
         fold,
         sink,
@@ -208,6 +207,16 @@ fn open_runs(
         runs.extend(SortedRun::new(tables));
     }
     Ok(runs)
+}
+
+/// Reads the logs as an open does, and fails as it would. Changes nothing. A directory without a database passes.
+pub(crate) fn verify_logs(fs: &dyn Fs, dir: &Path, names: &[String]) -> Result<(), Error> {
+    let Some(number) = manifest::current(fs, dir)? else { return Ok(()) };
+    let levels = manifest::load(fs, dir, number)?.levels;
+    let files: Vec<FileKind> = names.iter().filter_map(|name| file_kind(name)).collect();
+    let logs = find_logs(fs, dir, &files, levels.log_floor)?;
+    check_logs(dir, &files, &logs, &levels, false)?;
+    read_all(dir, logs, &mut Recovery::default()).map(drop)
 }
 
 /// Checks that the logs begin where the tables end, and that a database without a manifest holds no data.

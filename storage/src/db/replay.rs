@@ -22,8 +22,8 @@ use crate::options::Options;
 use crate::record::Fold;
 use crate::wal::deltas::DeltaDecoder;
 use crate::wal::format::{HEADER_BYTES, HeaderDamage, LogHeader, VERSION, looks_like_frame};
-use crate::wal::reader::{Frame, LogContents, read_frames};
-use crate::wal::writer::LogWriter;
+use crate::wal::reader::{Frame, LogContents, check_length, read_frames};
+use crate::wal::writer::{LogWriter, prepare_file};
 
 /// Upper bound on the bytes that an open writes in addition to its log.
 const SMALL_FILES_BYTES: u64 = 1 << 20;
@@ -186,7 +186,7 @@ impl Replay<'_> {
             previous: contents.last().map_or(0, |(log, _)| log.header.number),
             previous_len: contents.last().map_or(0, |(_, read)| read.end),
             durable_len,
-            file_len: file.len().map_err(|e| Error::io("measure", &temporary, e))?,
+            file_len: prepare_file(file.as_ref(), &temporary, durable_len)?,
         };
         let memtable = Memtable::new(number, self.levels.sequence_flushed + 1);
         let mut writer = LogWriter::unsynced(file, &path, &header, memtable.sequence_first)?;
@@ -267,12 +267,7 @@ fn check_newest(dir: &Path, logs: &[(FoundLog, LogContents)]) -> Result<(), Erro
     }
     // Until a log is linked, its length may not be durable, and it has no writes.
     let is_used = older.last().is_none_or(|(_, previous)| previous.next.is_some());
-    let len = newest.bytes.len() as u64;
-    if is_used && len < newest.header.file_len {
-        let what = format!("log is truncated: it had at least {} bytes", newest.header.file_len);
-        return Err(Error::corruption(&newest.path, len, what));
-    }
-    Ok(())
+    if is_used { check_length(&newest.bytes, &newest.header, &newest.path, read.end) } else { Ok(()) }
 }
 
 /// Returns the checksum salt of a log. It distinguishes this log's frames from those of other logs, even
@@ -292,7 +287,7 @@ impl Inner {
         let number = self.files.new_number();
         let path = names::log(&self.dir, number);
         let file = self.log_file(&path)?;
-        let file_len = file.len().map_err(|e| Error::io("measure", &path, e));
+        let file_len = prepare_file(file.as_ref(), &path, HEADER_BYTES);
         let header = LogHeader {
             number,
             salt: log_salt(number, self.hash_seed),

@@ -100,7 +100,7 @@ mod tests {
     use crate::fs::Fs;
     use crate::fs::os::OsFs;
     use rand::rngs::SmallRng;
-    use rand::{Rng, RngCore, SeedableRng};
+    use rand::{Rng, RngExt, SeedableRng};
 
     #[test]
     fn a_log_reads_the_same_whichever_way_its_bytes_took() {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use crate::db::recovery::verify_logs;
 use crate::error::Error;
 use crate::fragment::{Fragment, Kind, Value};
 use crate::fs::{Fs, read_exact_at};
@@ -21,7 +22,7 @@ use crate::wal::deltas::DeltaDecoder;
 use crate::wal::format::{
     HEADER_BYTES, HeaderDamage, LogHeader, LoggedBody, LoggedOp, VERSION as LOG_VERSION,
 };
-use crate::wal::reader::{frame_at, later_headers};
+use crate::wal::reader::{check_length, frame_at, later_headers};
 
 pub use report::{
     Damage, EditReport, Entry, FileEntry, FrameReport, KeyReport, LogReport, ManifestReport, Occurrence,
@@ -118,8 +119,33 @@ pub fn files(fs: &dyn Fs, dir: &Path) -> Result<Vec<FileEntry>, Error> {
     list.into_iter().map(describe).collect()
 }
 
-/// Inspects a write-ahead log.
+/// Inspects a write-ahead log. If it is in a database's directory, a missing or damaged other log is reported too.
 pub fn log(fs: &dyn Fs, path: &Path) -> Result<LogReport, Error> {
+    let mut report = log_file(fs, path)?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    add_damage_of_logs(fs, dir, &mut report.damage)?;
+    Ok(report)
+}
+
+/// Adds the damage for which an open would refuse a directory's logs, unless that file's damage is `known`.
+fn add_damage_of_logs(fs: &dyn Fs, dir: &Path, known: &mut Vec<Damage>) -> Result<(), Error> {
+    let list = || fs.list(dir).map_err(|e| Error::io("list", dir, e));
+    let names = list()?;
+    match verify_logs(fs, dir, &names) {
+        Ok(()) => {}
+        // A running database has created or deleted files meanwhile.
+        Err(_) if list()? != names => {}
+        Err(Error::Corruption { file, offset, what, .. }) => {
+            if known.iter().all(|damage| damage.file.file_name() != file.file_name()) {
+                known.push(damage(&file, offset, what));
+            }
+        }
+        Err(other) => return Err(other),
+    }
+    Ok(())
+}
+
+fn log_file(fs: &dyn Fs, path: &Path) -> Result<LogReport, Error> {
     let bytes = read_whole(fs, path)?;
     let mut report = LogReport::default();
     let header = match LogHeader::decode(&bytes) {
@@ -163,7 +189,13 @@ pub fn log(fs: &dyn Fs, path: &Path) -> Result<LogReport, Error> {
         }
         let next =
             later_headers(&bytes, &header, offset).find(|(at, _)| frame_at(&bytes, &header, *at).is_some());
-        let Some((next, _)) = next else { return Ok(report) };
+        let Some((next, _)) = next else {
+            // A crash can leave a new log with only its header.
+            let truncation =
+                check_length(&bytes, &header, path, offset).err().filter(|_| offset > HEADER_BYTES);
+            report.damage.extend(truncation.map(|error| damage_of(path, &error)));
+            return Ok(report);
+        };
         report.damage.push(damage(path, offset, format!("no valid frame before offset {next}")));
         offset = next;
     }
@@ -247,7 +279,7 @@ pub fn key(fs: &(impl Fs + Clone + 'static), dir: &Path, key: &[u8]) -> Result<K
         let path = dir.join(&file.name);
         match file.kind {
             "log" => {
-                let log = log(fs, &path)?;
+                let log = log_file(fs, &path)?;
                 report.damage.extend(log.damage);
                 for frame in log.frames {
                     for (sequence, ops) in (frame.sequence_first..).zip(frame.writes) {
@@ -274,6 +306,7 @@ pub fn key(fs: &(impl Fs + Clone + 'static), dir: &Path, key: &[u8]) -> Result<K
             _ => {}
         }
     }
+    add_damage_of_logs(fs, dir, &mut report.damage)?;
     Ok(report)
 }
 

@@ -22,8 +22,8 @@ use crate::fs::{File, Fs, SECTOR_BYTES, read_exact_at};
 use crate::names;
 
 pub(crate) const MAGIC: [u8; 8] = *b"MRGN-MAN";
-/// Version 2 added excisions, version 3 runs of several tables, version 4 removed spans, and version 5 tables
-/// with value files.
+/// The version that is written. The lower ones are read as subsets of it: version 4 has no tables with value files,
+/// version 3 also no removed spans, version 2 also no runs of several tables, and version 1 also no excisions.
 pub(crate) const VERSION: u32 = 5;
 pub(crate) const HEADER_BYTES: u64 = 24;
 const FRAME_MAGIC: u32 = 0x4d52_4745;
@@ -35,20 +35,9 @@ const LONG_FACTOR: u64 = 4;
 /// Maximum size of an edit. The largest edit is the snapshot, with a few hundred bytes per table.
 const EDIT_BYTES_MAX: usize = 1 << 30;
 
-/// Returns the lowest format version that can hold this state, so that earlier releases can read it.
-fn version_of(levels: &Levels) -> u32 {
-    if levels.has_value_files() {
-        5
-    } else if levels.removed.is_empty() {
-        3
-    } else {
-        4
-    }
-}
-
-fn header(version: u32, number: u64) -> Vec<u8> {
+fn header(number: u64) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
-    out.extend_from_slice(&version.to_le_bytes());
+    out.extend_from_slice(&VERSION.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
     out.extend_from_slice(&number.to_le_bytes());
     out
@@ -108,7 +97,6 @@ pub(crate) struct ManifestWriter {
     file: Arc<dyn File>,
     path: PathBuf,
     number: u64,
-    version: u32,
     written: u64,
     snapshot_bytes: u64,
     /// The encoded change that is repeated to pad an edit.
@@ -141,13 +129,12 @@ impl ManifestWriter {
         levels: &Levels,
         path: &Path,
     ) -> Result<ManifestWriter, Error> {
-        let (path, version) = (path.to_owned(), version_of(levels));
+        let path = path.to_owned();
         let file = fs.create(&path).map_err(|e| Error::io("create", &path, e))?;
-        file.write_at(&[IoSlice::new(&header(version, number))], 0)
-            .map_err(|e| Error::io("write", &path, e))?;
+        file.write_at(&[IoSlice::new(&header(number))], 0).map_err(|e| Error::io("write", &path, e))?;
         let filler = edit::encode(&[Change::HashSeed(levels.hash_seed)]);
         let mut writer =
-            ManifestWriter { file, path, number, version, written: HEADER_BYTES, snapshot_bytes: 0, filler };
+            ManifestWriter { file, path, number, written: HEADER_BYTES, snapshot_bytes: 0, filler };
         writer.append(&levels.snapshot())?;
         writer.snapshot_bytes = writer.written;
         fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))?;
@@ -156,12 +143,6 @@ impl ManifestWriter {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
-    }
-
-    /// Returns whether the header's format version is too low for this state, which an older program could
-    /// not read.
-    pub(crate) fn needs_newer_version(&self, levels: &Levels) -> bool {
-        self.version < version_of(levels)
     }
 
     /// Returns whether the manifest is long enough to be replaced by a snapshot.

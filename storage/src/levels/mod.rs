@@ -34,11 +34,6 @@ pub(crate) struct Levels {
 }
 
 impl Levels {
-    /// Returns whether any table has the format that keeps large values in value files.
-    pub(crate) fn has_value_files(&self) -> bool {
-        self.tables.values().any(|meta| meta.properties.value_refs.is_some())
-    }
-
     /// Returns the live tables and value files.
     pub(crate) fn files(&self) -> BTreeSet<FileKind> {
         let mut files: BTreeSet<_> = self.tables.keys().copied().map(FileKind::Table).collect();

@@ -153,7 +153,7 @@ impl Block {
         let mut reader = Reader::new(self.groups.entry(at));
         let key = self.share(reader.slice()?);
         let count = reader.len_up_to(reader.remaining())?;
-        let mut fragments = Fragments::from_buf([self.fragment(&mut reader, table)?]);
+        let mut fragments = Fragments::from([self.fragment(&mut reader, table)?]);
         for _ in 0..count.checked_sub(1)? {
             fragments.push(self.fragment(&mut reader, table)?);
         }

@@ -1,8 +1,7 @@
 //! Builds a table from groups in key order, and returns the synced file's metadata for the manifest.
 //!
-//! Large values are written as they arrive: to value files, or in version 1 to the table itself. Data blocks
-//! are buffered and written in batches, so that a scan of heads can read many blocks without values in
-//! between. The caller must sync the directory. Dropping an unfinished builder deletes its files.
+//! Large values are written to value files as they arrive. Data blocks are buffered and written in batches.
+//! The caller must sync the directory. Dropping an unfinished builder deletes its files.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -44,8 +43,6 @@ const EXPIRING_BYTES_MIN: u64 = 128;
 /// Options for building a table.
 #[derive(Clone, Copy)]
 pub(crate) struct TableOptions {
-    /// Whether to write format version 2.
-    pub(crate) value_files: bool,
     pub(crate) partition_blocks: u64,
     pub(crate) block_bytes: usize,
     pub(crate) large_value_bytes: usize,
@@ -72,7 +69,7 @@ pub(crate) struct TableBuilder {
     batch_bytes: usize,
     /// Number of consecutive data blocks that were stored uncompressed.
     raw_blocks: u64,
-    /// The index of the current partition, which in version 1 is the whole table.
+    /// The index of the current partition.
     index: IndexBuilder,
     /// The separator of the current partition, once it has a block.
     partition_separator: Option<Vec<u8>>,
@@ -86,8 +83,7 @@ pub(crate) struct TableBuilder {
 impl TableBuilder {
     pub(crate) fn create(files: &Arc<Files>, options: TableOptions) -> Result<Self, Error> {
         let mut new_files = NewFiles::new(files.clone(), options.sync_bytes);
-        let properties =
-            Properties { value_refs: options.value_files.then(Default::default), ..Properties::default() };
+        let properties = Properties { value_refs: Some(Default::default()), ..Properties::default() };
         let mut out = new_files.create(names::table, &encode_header(MAGIC, properties.version()))?;
         out.hasher = Some(blake3::Hasher::new());
         Ok(TableBuilder {
@@ -169,7 +165,7 @@ impl TableBuilder {
             }
             Value::Held(_) => return Ok(None),
             Value::At(table, frame) => {
-                if self.options.value_files && frame.file != 0 {
+                if frame.file != 0 {
                     let file = table.file_of(frame);
                     if !victims.contains(&file.number) {
                         return Ok(Some(self.values.keep(file, *frame)));
@@ -179,13 +175,7 @@ impl TableBuilder {
                 (table.read_value(key, frame)?.stored, *frame)
             }
         };
-        if self.options.value_files {
-            return self.values.write(&mut self.new_files, &stored, frame).map(Some);
-        }
-        let offset = self.out.position();
-        self.out.put(&stored)?;
-        self.properties.value_bytes += stored.len() as u64;
-        Ok(Some(ValueFrame { file: 0, offset, ..frame }))
+        self.values.write(&mut self.new_files, &stored, frame).map(Some)
     }
 
     fn close_block(&mut self) -> Result<(), Error> {
@@ -202,9 +192,7 @@ impl TableBuilder {
         self.partition_separator.get_or_insert_with(|| self.separator.clone());
         self.batch.push((std::mem::take(&mut self.separator), encoded));
         self.properties.data_blocks += 1;
-        if self.options.value_files
-            && self.properties.data_blocks.is_multiple_of(self.options.partition_blocks)
-        {
+        if self.properties.data_blocks.is_multiple_of(self.options.partition_blocks) {
             return self.close_partition();
         }
         if self.batch_bytes >= BATCH_BYTES { self.put_batch() } else { Ok(()) }
@@ -316,15 +304,10 @@ impl TableBuilder {
             self.close_block()?;
         }
         (self.properties.sequence_first, self.properties.sequence_last) = sequences;
-        let [index, filter] = if self.options.value_files {
-            self.close_partition()?;
-            let top_index = std::mem::take(&mut self.top_index);
-            let index = self.put_index(top_index)?;
-            self.properties.value_refs = Some(self.values.finish()?);
-            [index, Handle::default()]
-        } else {
-            self.put_index_and_filter()?
-        };
+        self.close_partition()?;
+        let top_index = std::mem::take(&mut self.top_index);
+        let (index, filter) = (self.put_index(top_index)?, Handle::default());
+        self.properties.value_refs = Some(self.values.finish()?);
         let properties = EncodedBlock::new(self.properties.encode(), BlockKind::Properties, None);
         let properties = self.out.put_block(&properties, self.salt)?;
         let footer =

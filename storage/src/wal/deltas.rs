@@ -138,7 +138,7 @@ impl DeltaDecoder {
 mod tests {
     use super::*;
     use crate::wal::format::decode_payload;
-    use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
+    use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 
     /// Returns a write that puts 512 times `a`, and then merges that body and a `b` as a delta.
     fn sample() -> (Vec<u8>, Vec<u8>) {

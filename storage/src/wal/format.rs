@@ -35,7 +35,6 @@ const LINK_BYTES: usize = 24;
 
 const FLAG_RESTART: u32 = 1;
 const ZSTD_BIT: u8 = 0x10;
-/// Releases without deltas take this for an unknown kind, and refuse the log.
 const DELTA_BIT: u8 = 0x20;
 
 /// The header in the first sector of a log.
@@ -53,7 +52,8 @@ pub(crate) struct LogHeader {
     pub(crate) previous_len: u64,
     /// Bytes of this log that were durable before it got its final name.
     pub(crate) durable_len: u64,
-    /// The length of the file when this log began, or 0 if it is unknown. A log's file never shrinks.
+    /// The length of the file when this log began, which never shrinks, and always extends at least a frame's
+    /// header beyond the frames. A header with 0 promises neither.
     pub(crate) file_len: u64,
 }
 

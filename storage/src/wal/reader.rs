@@ -80,6 +80,20 @@ pub(crate) fn read_frames(
     Ok(LogContents { frames, end: offset, next: link_at(bytes, header.salt, offset), dropped_tail_bytes })
 }
 
+/// Fails if the file is shorter than the log's writer left it. The valid frames end at `end`.
+pub(crate) fn check_length(bytes: &Bytes, header: &LogHeader, path: &Path, end: u64) -> Result<(), Error> {
+    let len_min = header.file_len.max(tail_claim(bytes, header, end) + FRAME_HEADER_BYTES as u64);
+    let len = bytes.len() as u64;
+    if header.file_len != 0 && len < len_min {
+        return Err(Error::corruption(
+            path,
+            len,
+            format!("log is truncated: it had at least {len_min} bytes"),
+        ));
+    }
+    Ok(())
+}
+
 /// Returns the frame at `offset` if its header and payload are valid.
 pub(crate) fn frame_at(bytes: &Bytes, header: &LogHeader, offset: u64) -> Option<Frame> {
     let here = bytes.get(offset as usize..)?;

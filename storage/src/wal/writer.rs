@@ -2,6 +2,9 @@
 //!
 //! A log is synced only at a sector boundary, so a torn write cannot take synced frames with it.
 //!
+//! The file is always longer than its frames, and its length is durable before a frame relies on it. No crash can
+//! therefore leave a file that ends at or within a frame, and such a file is known to be truncated.
+//!
 //! Nothing is retried. A failed sync is reported once, and the caller poisons the database.
 
 use std::io::{self, IoSlice};
@@ -17,6 +20,22 @@ use crate::error::Error;
 use crate::fs::{File, SECTOR_BYTES};
 
 static ZEROS: [u8; SECTOR_BYTES as usize] = [0; SECTOR_BYTES as usize];
+/// A file that is too short grows by one in this many bytes more than it needs, because each step costs a sync.
+const GROWTH_DIVISOR: u64 = 8;
+
+/// Returns the shortest file for a log of `log_len` bytes. It has room for the next frame's header.
+fn file_len_min(log_len: u64) -> u64 {
+    (log_len + FRAME_HEADER_BYTES as u64).next_multiple_of(SECTOR_BYTES)
+}
+
+/// Makes the file of a new log long enough for `log_len` bytes, and returns its length.
+pub(crate) fn prepare_file(file: &dyn File, path: &Path, log_len: u64) -> Result<u64, Error> {
+    let (len, len_min) = (file.len().map_err(|e| Error::io("measure", path, e))?, file_len_min(log_len));
+    if len < len_min {
+        file.allocate(len_min).map_err(|e| Error::io("allocate", path, e))?;
+    }
+    Ok(len.max(len_min))
+}
 
 pub(crate) struct LogWriter {
     file: Arc<dyn File>,
@@ -27,6 +46,8 @@ pub(crate) struct LogWriter {
     written: u64,
     /// The offset up to which the log is durable.
     durable: u64,
+    /// A length that the file has even after a crash.
+    file_len: u64,
     sequence_next: u64,
 }
 
@@ -46,6 +67,7 @@ impl LogWriter {
             salt: header.salt,
             written: HEADER_BYTES,
             durable: 0,
+            file_len: header.file_len,
             sequence_next,
         })
     }
@@ -116,6 +138,7 @@ impl LogWriter {
             durable_below: self.durable,
             payload_checksum: payload_checksum(self.salt, parts.iter().copied()),
         };
+        self.make_room(self.written + header.frame_len())?;
         let header_bytes = header.encode(self.number, self.salt, self.written);
         let alignment = header.frame_len() as usize - FRAME_HEADER_BYTES - payload_len;
         let mut slices = vec![IoSlice::new(&header_bytes)];
@@ -126,6 +149,21 @@ impl LogWriter {
         self.written += header.frame_len();
         self.sequence_next = sequence_first + u64::from(writes);
         Ok(header.frame_len())
+    }
+
+    /// Durably extends the file, unless it is long enough for a log of `log_len` bytes.
+    fn make_room(&mut self, log_len: u64) -> Result<(), Error> {
+        if self.file_len < file_len_min(log_len) {
+            let allocate = |file_len| self.file.allocate(file_len).map(|()| file_len);
+            // A disk that is nearly full may still have room for this write.
+            let file_len = allocate(file_len_min(log_len + self.file_len / GROWTH_DIVISOR))
+                .or_else(|_| allocate(file_len_min(log_len)))
+                .map_err(|error| self.io_error("allocate", error))?;
+            // The last sector may be written again, so its frames do not count as durable.
+            self.file.sync_data().map_err(|error| Error::failed_sync(&self.path, error))?;
+            self.file_len = file_len;
+        }
+        Ok(())
     }
 
     /// Names the next log after the last frame. The caller must sync. If this fails, the log may go on.

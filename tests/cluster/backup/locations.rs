@@ -24,7 +24,7 @@ async fn no_other_cluster_or_selection_displaces_a_keyspace() {
     other.run("backup restore saved --id 1 --keyspace orders --as copy").await;
     assert_eq!(values(&other.client.keyspace("copy"), "ada").await, [b"tea"]);
     assert_eq!(other.run("backup prune saved --keep 1 --forget orders").await["kept"], json!([1, 3]));
-    assert_eq!(other.run("backup prune saved --keep 1 --forget orders,carts").await["kept"], json!([3]));
+    assert_eq!(other.run("backup prune saved --keep 1 --forget @1").await["kept"], json!([3]));
 
     other.run("keyspace drop carts --yes carts --keep 0").await;
     other.run("backup create saved").await;

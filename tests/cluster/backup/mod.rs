@@ -15,11 +15,13 @@ use crate::{direct, eventually, executable, text};
 use anyhow::ensure;
 use merganser_client::{Client, Error, Keyspace, proto};
 use merganser_examples::local::LocalCluster;
-use rand::RngCore as _;
+use rand::Rng as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use tokio::process::{Child, Command};
+
+const WEEK_MS: u64 = 7 * 86_400_000;
 
 /// A cluster, and a directory in which commands run against it.
 struct Site {
@@ -124,6 +126,25 @@ async fn count(keyspace: &Keyspace, key: &str) -> u64 {
     std::str::from_utf8(&read.result).unwrap().parse().unwrap()
 }
 
+#[tokio::test]
+async fn a_restored_keyspace_has_the_conflict_log_that_was_chosen() {
+    let site = Site::start(1).await;
+    let rows = [
+        ("declined", " --conflict-log off", 0),
+        ("short", " --conflict-log 1h", 3_600_000),
+        ("usual", "", WEEK_MS),
+    ];
+    for (name, flags, _) in rows {
+        site.run(&format!("keyspace create {name}{flags}")).await;
+    }
+    site.run("backup create saved").await;
+    for (name, _, log_ms) in rows {
+        site.run(&format!("backup restore saved --keyspace {name} --as {name}-copy")).await;
+        let settings = site.client.admin().keyspace(&format!("{name}-copy")).await.unwrap().settings.unwrap();
+        assert_eq!(settings.conflict_log_ms, Some(log_ms), "{name}");
+    }
+}
+
 /// `tests/data/README.md` says what the fixture holds.
 #[tokio::test]
 #[ignore = "long: backs up or restores a real cluster"]
@@ -142,6 +163,7 @@ async fn a_backup_of_format_1_restores_whole() {
     assert_eq!(order.siblings()[0].content_type, "text/plain");
     let settings = site.client.admin().keyspace("carts").await.unwrap().settings.unwrap();
     assert_eq!((settings.siblings_max, settings.ancestors), (9, Some(4)));
+    assert_eq!(settings.conflict_log_ms, Some(WEEK_MS), "nobody had declined a log");
     assert_eq!(values(&sessions, "lasting").await, [b"token"]);
     assert_eq!(values(&sessions, "expired").await.len() as u64, 1 - expired);
     site.run("backup restore saved --keyspace sessions --as extended --extend-ttl 1h").await;

@@ -63,3 +63,15 @@ async fn parts_and_format_2_restore_whole() {
         check_restore(&site, location).await;
     }
 }
+
+#[tokio::test]
+async fn a_keyspace_that_is_created_between_parts_is_named() {
+    let site = Site::start(1).await;
+    site.run("keyspace create carts").await;
+    site.run("backup create saved --job a --part 0/2").await;
+    site.run("keyspace create orders").await;
+    let output = site.spawn("backup create saved --job a --part 1/2").wait_with_output().await.unwrap();
+    let warnings = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success() && warnings.contains("keyspace orders was created after"), "{warnings}");
+    assert!(!warnings.contains("carts"), "{warnings}");
+}

@@ -51,3 +51,39 @@ async fn users_are_restored_on_request() {
     target.environment.push(("MERGANSER_TOKEN", renewed["token"].as_str().unwrap().into()));
     target.run("get carts ada").await;
 }
+
+#[tokio::test]
+async fn rights_that_allow_nothing_are_neither_granted_nor_listed() {
+    let site = Site::start(1).await;
+    site.fails("user add ada read:*,feed:*", "invalid_argument", "`feed:*` cannot be granted").await;
+    let added = site.run("user add ada read:*").await;
+    let user = format!("--token-file {} user", added["operator_token_file"].as_str().unwrap());
+    site.fails(&format!("{user} grant ada approve"), "invalid_argument", "`approve` cannot be granted").await;
+    let rights = json!(["read:*", "write:*", "admin:*", "attach:*", "publish", "operator", "metrics"]);
+    assert_eq!(site.run(&format!("{user} list")).await[1]["rights"], rights);
+}
+
+#[tokio::test]
+async fn a_first_grant_to_anyone_names_the_command_that_works() {
+    let site = Site::start(1).await;
+    site.fails("user grant anyone read:*", "not_found", "merganser user add anyone").await;
+}
+
+#[tokio::test]
+async fn users_of_a_later_backup_protect_an_earlier_one() {
+    let (site, target) = tokio::join!(Site::start(1), Site::start(1));
+    site.run("keyspace create carts").await;
+    site.run("backup create saved").await;
+    let ada = site.run("user add ada read:*").await;
+    std::fs::write(site.path("ada"), ada["token"].as_str().unwrap()).unwrap();
+    let saved = site.path("saved");
+    let restore = format!("backup restore {} --id 1", saved.display());
+    for (token_file, advice) in
+        [("ada", "user add"), (ada["operator_token_file"].as_str().unwrap(), "--id 3")]
+    {
+        site.run(&format!("--token-file {token_file} backup create saved")).await;
+        let (refusal, _) = target.fails(&restore, "restore_unprotected", "had users").await;
+        assert!(refusal["error"].to_string().contains(advice), "{refusal}");
+    }
+    target.run(&format!("{restore} --unprotected")).await;
+}

@@ -1,5 +1,7 @@
 //! Records what clients see of an atomic and an `lww` keyspace during the same faults, and gives both histories to
 //! Porcupine, a linearizability checker. It must accept the first and reject the second.
+//!
+//! It must also accept the checked writes, without the gets, of three more keyspaces that get no other writes.
 
 mod workload;
 
@@ -7,7 +9,7 @@ use crate::{direct, eventually, executable, prepared::is_prepared, root, say};
 use anyhow::{Context as _, ensure};
 use futures::future::{join, join_all};
 use merganser_client::Client;
-use merganser_examples::{ensure_keyspace, local::LocalCluster};
+use merganser_examples::{ensure_keyspace, local::LocalCluster, wait_for_plugin};
 use std::time::{Duration, Instant};
 use std::{cell::Cell, path::Path, process::Output};
 use tokio::process::Command;
@@ -16,6 +18,9 @@ use workload::{Kind, Outcome, Workload};
 const CHECKER: &str = "tests/linearizability/run";
 /// The checker's exit code for a history that is not linearizable.
 const VIOLATION: i32 = 1;
+
+/// The policies whose checked writes are linearizable, although their gets are not.
+const CHECKED_POLICIES: [&str; 3] = ["siblings", "lww", "json-merge"];
 
 /// The phases with three nodes. Each runs its console commands, and lasts until enough operations have succeeded.
 const PHASES: [&[&str]; 9] = [
@@ -48,9 +53,12 @@ async fn atomic_is_linearizable_and_lww_is_not() {
     println!("the histories and the nodes' directories are in {}", directory.display());
     let mut cluster = LocalCluster::start_in(executable(), &directory.join("cluster"), 3).await.unwrap();
     let admin = direct(&cluster, &cluster.addresses()[0]).await.admin();
-    let workloads = ["atomic", "lww"].map(Workload::new);
-    for Workload { keyspace, .. } in &workloads {
-        eventually("it exists", async || Ok(ensure_keyspace(&admin, keyspace, keyspace).await?)).await;
+    let mut workloads = Vec::from(["atomic", "lww"].map(Workload::new));
+    workloads.extend(CHECKED_POLICIES.map(Workload::checked));
+    let [atomic, lww, checked @ ..] = &workloads[..] else { unreachable!() };
+    for Workload { keyspace, policy, .. } in &workloads {
+        eventually("it exists", async || Ok(ensure_keyspace(&admin, keyspace, policy).await?)).await;
+        wait_for_plugin(&admin, keyspace).await.unwrap();
     }
 
     let clients = connect_clients(&cluster).await;
@@ -65,18 +73,31 @@ async fn atomic_is_linearizable_and_lww_is_not() {
         }
     })
     .await;
-    for workload in &workloads {
+    for workload in [atomic, lww] {
         for key in 0..workload.keys.get() {
             let read = async || workload.get(SCRIPT, &clients[0], key).await.context("the read failed");
             eventually("each key is readable at the end", read).await;
         }
     }
+    // Without gets, only a later write shows that the last one was lost.
+    for workload in checked {
+        for key in 0..workload.keys.get() {
+            eventually("each key is writable at the end", async || {
+                ensure!(workload.replace(SCRIPT, &clients[0], key).await, "a request failed");
+                Ok(())
+            })
+            .await;
+        }
+    }
     cluster.stop().await.unwrap();
 
-    let [atomic, lww] = &workloads;
     let (accepted, rejected) = join(check(atomic, &directory), check(lww, &directory)).await;
     assert!(accepted.status.success(), "{accepted:?}");
     assert_eq!(rejected.status.code(), Some(VIOLATION), "{rejected:?}");
+    for workload in checked {
+        let accepted = check(workload, &directory).await;
+        assert!(accepted.status.success(), "{accepted:?}");
+    }
     // The checker compares only the revisions that it is given.
     assert!(atomic.since(0).iter().all(|it| it.revision.is_some() || !it.is_acknowledged_write()));
     std::fs::remove_dir_all(directory).unwrap();
@@ -101,7 +122,7 @@ async fn connect(cluster: &LocalCluster, addresses: &[String]) -> Client {
     builder.connect(addresses).await.unwrap()
 }
 
-async fn inject_faults(cluster: &mut LocalCluster, workloads: &[Workload; 2]) {
+async fn inject_faults(cluster: &mut LocalCluster, workloads: &[Workload]) {
     let log = cluster.nodes()[1].dir.join("log");
     let rebuilds = || std::fs::read_to_string(&log).unwrap().matches("refilled").count();
     for commands in PHASES {
@@ -134,14 +155,14 @@ async fn inject_faults(cluster: &mut LocalCluster, workloads: &[Workload; 2]) {
 
 /// Runs the commands, and waits until enough later operations have succeeded. Returns how many atomic writes were
 /// acknowledged while the commands ran.
-async fn run_phase(cluster: &mut LocalCluster, workloads: &[Workload; 2], commands: &[&str]) -> usize {
+async fn run_phase(cluster: &mut LocalCluster, workloads: &[Workload], commands: &[&str]) -> usize {
     let atomic = &workloads[0];
     let began_us = atomic.now_us();
     for command in commands {
         cluster.console(command).await.unwrap();
     }
     let writes = atomic.since(began_us).iter().filter(|it| it.is_acknowledged_write()).count();
-    let in_effect = workloads.each_ref().map(|workload| (workload, workload.now_us()));
+    let in_effect: Vec<_> = workloads.iter().map(|workload| (workload, workload.now_us())).collect();
     for (workload, since_us) in in_effect {
         let what = format!("operations succeed after {commands:?}");
         eventually(&what, async || workload.has_progressed(since_us)).await;
@@ -163,7 +184,8 @@ async fn run_phase(cluster: &mut LocalCluster, workloads: &[Workload; 2], comman
 
 /// Writes a key on one side of the partition, overwrites it on the other, and reads it on the first. With two nodes
 /// each, both sides have a sloppy quorum, so `lww` returns the overwritten value. Only one side has a majority.
-async fn provoke_stale_read(cluster: &LocalCluster, [atomic, lww]: &[Workload; 2]) {
+async fn provoke_stale_read(cluster: &LocalCluster, workloads: &[Workload]) {
+    let [atomic, lww, checked @ ..] = workloads else { unreachable!() };
     let addresses = cluster.addresses();
     let (a, c) = (connect(cluster, &addresses[..1]).await, connect(cluster, &addresses[2..3]).await);
     let provoke = async |workload: &Workload| {
@@ -174,6 +196,16 @@ async fn provoke_stale_read(cluster: &LocalCluster, [atomic, lww]: &[Workload; 2
         written && overwritten && read.is_some()
     };
     assert!(!provoke(atomic).await, "both sides of a partition wrote an atomic key");
+    for workload in checked {
+        let key = workload.new_key();
+        let create = |client| workload.write(SCRIPT, client, key, Kind::PutIfAbsent, None);
+        assert_ne!(
+            join(create(&a), create(&c)).await,
+            (true, true),
+            "both sides created a key in {}",
+            workload.keyspace
+        );
+    }
     eventually("both sides write an lww key", async || {
         ensure!(provoke(lww).await, "a request failed");
         Ok(())
@@ -183,7 +215,8 @@ async fn provoke_stale_read(cluster: &LocalCluster, [atomic, lww]: &[Workload; 2
 
 async fn check(workload: &Workload, directory: &Path) -> Output {
     let file = directory.join(format!("{}.jsonl", workload.keyspace));
-    let lines: Vec<String> = workload.since(0).iter().map(|it| serde_json::to_string(it).unwrap()).collect();
+    let lines: Vec<String> =
+        workload.to_check().iter().map(|it| serde_json::to_string(it).unwrap()).collect();
     std::fs::write(&file, lines.join("\n")).unwrap();
     let output = Command::new(root().join(CHECKER)).arg(&file).output().await.unwrap();
     say(&format!("{}: {}", workload.keyspace, String::from_utf8_lossy(&output.stdout).trim()));

@@ -31,6 +31,7 @@ pub(super) enum Kind {
 
 const KINDS: [Kind; 6] =
     [Kind::Get, Kind::Put, Kind::PutIfAbsent, Kind::PutIfUnchanged, Kind::Delete, Kind::DeleteIfUnchanged];
+const CHECKED_KINDS: [Kind; 3] = [Kind::PutIfAbsent, Kind::PutIfUnchanged, Kind::DeleteIfUnchanged];
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,7 +72,10 @@ pub(super) struct Seen {
 }
 
 pub(super) struct Workload {
-    pub(super) keyspace: &'static str,
+    pub(super) keyspace: String,
+    pub(super) policy: &'static str,
+    /// The kinds of operation that clients choose from, and that the checker is given.
+    kinds: &'static [Kind],
     pub(super) history: RefCell<Vec<Operation>>,
     pub(super) is_over: Cell<bool>,
     started: Instant,
@@ -84,9 +88,12 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    pub(super) fn new(keyspace: &'static str) -> Workload {
+    /// Returns a workload with every kind of operation.
+    pub(super) fn new(policy: &'static str) -> Workload {
         Workload {
-            keyspace,
+            keyspace: policy.into(),
+            policy,
+            kinds: &KINDS,
             history: RefCell::default(),
             is_over: Cell::new(false),
             started: Instant::now(),
@@ -97,11 +104,16 @@ impl Workload {
         }
     }
 
+    /// Returns a workload of checked writes. Its gets only supply their conditions, and may be stale.
+    pub(super) fn checked(policy: &'static str) -> Workload {
+        Workload { keyspace: format!("checked-{policy}"), kinds: &CHECKED_KINDS, ..Workload::new(policy) }
+    }
+
     /// Makes random requests until the run is over.
     pub(super) async fn run(&self, number: usize, client: &Client) {
         while !self.is_over.get() {
             let mut key = self.active_keys.get()[rand::random_range(0..ACTIVE_KEYS)];
-            match KINDS[rand::random_range(0..KINDS.len())] {
+            match self.kinds[rand::random_range(0..self.kinds.len())] {
                 Kind::Get => {
                     if rand::random_ratio(1, OLD_KEY_ONE_IN) {
                         key = rand::random_range(0..self.keys.get());
@@ -125,7 +137,7 @@ impl Workload {
     pub(super) async fn get(&self, number: usize, client: &Client, key: usize) -> Option<Seen> {
         let mut operation = self.begin(number, key, Kind::Get);
         let mut seen = None;
-        match client.keyspace(self.keyspace).get(key.to_string()).await {
+        match client.keyspace(&self.keyspace).get(key.to_string()).await {
             Ok(entry) => {
                 if let Some(value) = entry.value().unwrap() {
                     operation.value = String::from_utf8_lossy(value).parse().unwrap();
@@ -155,7 +167,7 @@ impl Workload {
         }
         let Seen { value, context } = seen.unwrap_or(Seen { value: 0, context: Context::default() });
         operation.expected = value;
-        match send(&client.keyspace(self.keyspace), &operation, &context).await {
+        match send(&client.keyspace(&self.keyspace), &operation, &context).await {
             Ok(written) => operation.revision = written.revision().map(|revision| revision.to_string()),
             Err(Error::Changed { .. }) => operation.outcome = Outcome::Changed,
             Err(error @ Error::Uncertain(_)) => {
@@ -167,6 +179,15 @@ impl Workload {
         let is_acknowledged = operation.is_acknowledged_write();
         self.end(operation);
         is_acknowledged
+    }
+
+    /// Reads a key, and writes it on the condition that it is as read. Returns whether that was acknowledged.
+    pub(super) async fn replace(&self, number: usize, client: &Client, key: usize) -> bool {
+        match self.get(number, client, key).await {
+            Some(Seen { value: 0, .. }) => self.write(number, client, key, Kind::PutIfAbsent, None).await,
+            Some(seen) => self.write(number, client, key, Kind::PutIfUnchanged, Some(seen)).await,
+            None => false,
+        }
     }
 
     fn begin(&self, client: usize, key: usize, kind: Kind) -> Operation {
@@ -220,9 +241,14 @@ impl Workload {
         self.history.borrow().iter().filter(|operation| operation.began_us >= began_us).cloned().collect()
     }
 
+    /// Returns the operations that the checker is given.
+    pub(super) fn to_check(&self) -> Vec<Operation> {
+        self.since(0).into_iter().filter(|operation| self.kinds.contains(&operation.kind)).collect()
+    }
+
     /// Fails unless enough operations have succeeded since this time for a check of them to mean something.
     pub(super) fn has_progressed(&self, began_us: u128) -> anyhow::Result<()> {
-        let (operations, keyspace) = (self.since(began_us), self.keyspace);
+        let (operations, keyspace) = (self.since(began_us), &self.keyspace);
         let error = operations.iter().rev().find_map(|operation| operation.error.as_deref());
         for key in self.active_keys.get() {
             let writes = operations.iter().filter(|it| it.key == key && it.is_acknowledged_write()).count();
@@ -231,7 +257,7 @@ impl Workload {
                 "key {key} of {keyspace} had {writes} writes; the last error was {error:?}"
             );
         }
-        for kind in KINDS {
+        for &kind in self.kinds {
             let count = operations.iter().filter(|it| it.kind == kind && it.outcome == Outcome::Ok).count();
             anyhow::ensure!(
                 count >= SUCCESSES_PER_KIND_MIN,

@@ -38,7 +38,7 @@ pub(super) enum Shape {
     Counter,
 }
 
-pub(super) const POLICIES: [(&str, Shape); 12] = [
+pub(super) const POLICIES: [(&str, Shape); 15] = [
     ("siblings", Shape::Keys),
     ("lww", Shape::Keys),
     ("resolver:lww", Shape::Keys),
@@ -51,6 +51,10 @@ pub(super) const POLICIES: [(&str, Shape); 12] = [
     ("automerge", Shape::Automerge),
     ("yjs", Shape::Yjs),
     ("pn-counter", Shape::Counter),
+    // The first upgraded node exchanges these modules for newer ones.
+    ("json-merge-0.1.3", Shape::Document),
+    ("or-set-0.1.3", Shape::Set),
+    ("pn-counter-0.1.3", Shape::Counter),
 ];
 const WRITERS: usize = 3;
 const KEPT: usize = 5;

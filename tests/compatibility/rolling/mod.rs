@@ -6,6 +6,8 @@
 mod ledger;
 mod nodes;
 
+use crate::data::DATA;
+use crate::fixture::{Cluster, files};
 use crate::release::{program, repository};
 use ledger::Ledger;
 use merganser_client::Client;
@@ -18,8 +20,6 @@ use std::{
 
 /// Allows for a busy machine on which a node is compiling its plugins.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Until the finalization, an abandoned attempt can take effect beside its retry, so a slow node is awaited.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn build_release() -> PathBuf {
     let mut script = Command::new(repository().join("tests/compatibility/build-release"));
@@ -36,8 +36,7 @@ async fn exhaustive_rolling_upgrade_keeps_every_write() {
     for (policy, _) in ledger::POLICIES {
         nodes.command(released, &["keyspace", "create", &ledger::keyspace(policy), "--policy", policy]).await;
     }
-    let client =
-        Client::builder().timeout(CLIENT_TIMEOUT).attempt_timeout(ATTEMPT_TIMEOUT).attempts_max(u32::MAX);
+    let client = Client::builder().timeout(CLIENT_TIMEOUT).attempts_max(u32::MAX);
     let client = client.connect(nodes.addresses()).await.unwrap();
     let mut ledger = Ledger::start(&client).await;
     ledger.await_progress("the release").await;
@@ -53,9 +52,25 @@ async fn exhaustive_rolling_upgrade_keeps_every_write() {
     nodes.command(current, &["cluster", "status"]).await;
     nodes.command(current, &["cluster", "finalize"]).await;
     ledger.await_progress("finalized").await;
-    for (policy, _) in ledger::POLICIES {
-        nodes.command(current, &["keyspace", "set", &ledger::keyspace(policy), "--policy", policy]).await;
-    }
-    ledger.await_progress("current plugins").await;
     ledger.finish().await;
+}
+
+#[test]
+#[ignore = "exhaustive: builds the last release"]
+fn exhaustive_roll_from_an_unfinalized_cluster_is_refused() {
+    let mut cluster = Cluster::unpack("0.1.3", DATA);
+    cluster.program = build_release();
+    (1..3).for_each(|node| cluster.start_node(node));
+    cluster.wait_for_log(1, "link_up");
+
+    cluster.program = program().into();
+    let dir = cluster.dir.path().join("a");
+    let before = files(&dir);
+    let output = cluster.serve(0).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("stop all nodes"), "{output:?}");
+    assert!(!output.status.success() && files(&dir) == before);
+
+    cluster.kill();
+    cluster.start();
+    cluster.expect_recorded_answers("answers", 50);
 }

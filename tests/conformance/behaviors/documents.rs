@@ -134,13 +134,13 @@ pub(super) async fn resend_changes_nothing(cell: &mut Cell<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The context of a merged put meets no condition, and a delete with it says that it left a version.
+/// The context of a merged put meets no condition, and a delete with it is refused.
 pub(super) async fn merged_value_is_unseen(cell: &mut Cell<'_>) -> Result<()> {
     cell.begin_with(json!({})).await?;
     cell.another_client_sets("theirs", json!(1)).await?;
     cell.save(json!({"mine": 1}), "entry").await?;
     same!(cell.driver.code(cell.key.put("{}", "if_unchanged")).await?, "changed");
-    same!(cell.driver.ok(cell.key.delete("entry")).await?["siblings"], 2);
+    same!(cell.driver.code(cell.key.delete("entry")).await?, "changed");
     same!(cell.document().await?["theirs"], 1);
     cell.values().await?;
     same!(cell.driver.ok(cell.key.delete("entry")).await?["siblings"], 1);

@@ -59,6 +59,7 @@ pub(crate) const TABLE: &[Row] = table! {
     entries::overlapping_conditions => &[Siblings, Atomic],
     replicated_types::answers => &[Lattice],
     replicated_types::read_quorum => &[Lattice],
+    replicated_types::outdated_delete => &[Lattice],
     replicated_types::bad_query => &[Lattice],
     replicated_types::quarantined_operand => &[Lattice],
     replicated_types::expiry => &[Lattice],
@@ -114,7 +115,7 @@ pub(crate) enum Policy {
     Resolver,
     Lattice,
     Atomic,
-    /// `json-merge` as in the keyspaces of earlier releases.
+    /// `json-merge` with `--merge read`.
     MergeAtRead,
     /// `json-merge` that leaves two changes of one field unresolved.
     Undecided,

@@ -2,7 +2,11 @@
 
 use super::Cell;
 use super::ranges::{catch_up, fill};
-use crate::{driver::Key, eventually, rust::text};
+use crate::{
+    driver::Key,
+    eventually,
+    rust::{decode, text},
+};
 use anyhow::{Context as _, Result, ensure};
 use merganser_client::{KeyspaceUpdate, proto::KeyspaceSettings};
 use serde_json::{Value, json};
@@ -36,6 +40,19 @@ pub(super) async fn answers(cell: &mut Cell<'_>) -> Result<()> {
     if !["http", "cli"].contains(&cell.driver.client) {
         same!(cell.driver.ok(cell.key.op("counter_add_and_get", json!({"amount": -5}))).await?["value"], -2);
     }
+    Ok(())
+}
+
+/// A delete that has not seen the latest increment would leave the whole counter.
+pub(super) async fn outdated_delete(cell: &mut Cell<'_>) -> Result<()> {
+    cell.driver.ok(cell.key.apply("+10")).await?;
+    cell.values().await?;
+    cell.observer.apply(decode(&cell.key.0["key"]), "+1").await?;
+    same!(cell.driver.code(cell.key.delete("context")).await?, "changed");
+    same!(cell.driver.ok(cell.key.op("query", json!({"path": ""}))).await?["result"], "11");
+    cell.values().await?;
+    cell.driver.ok(cell.key.delete("context")).await?;
+    same!(cell.values().await?, json!([]));
     Ok(())
 }
 

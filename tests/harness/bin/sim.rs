@@ -35,6 +35,8 @@ const HELP: &str = "sim: deterministic simulation of a cluster in one thread
                    losses (machines are destroyed during a change, and the operator follows the advice),
                    administration (all operators at once, with two datacenters, full disks and losses),
                    atomic (clients use atomic keys, whose histories must be linearizable),
+                   checked (the same for the checked writes of siblings, lww and document keyspaces),
+                   mixed (checked and merged writes share keys, while rounds stop halfway),
                    expiry (the values of built-in types expire, on nodes whose clocks differ),
                    lattices (lattice writes are retried across network partitions, and then folded, removed or deleted),
                    feed (consumers follow change feeds, in every policy and with all faults),

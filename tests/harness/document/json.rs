@@ -22,10 +22,10 @@ pub(super) fn encode(document: &Document, items: &[EditId]) -> Bytes {
 pub(super) fn decode(value: &[u8]) -> Option<Document> {
     let text = str::from_utf8(value).ok()?;
     let mut document = Document { items: Some(numbers(text, "items", ']')?), ..Document::default() };
-    for member in numbers(text, "fields", '}')?.chunks_exact(2) {
+    for member in numbers(text, "fields", '}')?.as_chunks::<2>().0 {
         document.fields.insert(member[0].try_into().ok()?, member[1]);
     }
-    for member in numbers(text, "tally", '}')?.chunks_exact(2) {
+    for member in numbers(text, "tally", '}')?.as_chunks::<2>().0 {
         document.tally.insert(member[0], member[1].try_into().ok()?);
     }
     Some(document)

@@ -10,7 +10,7 @@ use super::{Check, Final, violated};
 use crate::exemptions::Exemption;
 use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{DotSet, KeyState, Siblings};
+use merganser_core::model::version::{DotSet, KeyState, SKEW_MS_MAX, Siblings};
 
 /// How many replaced versions a key remembers the requests of.
 const REPLACED_MAX: usize = 8;
@@ -27,13 +27,40 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     live.into_iter().try_for_each(|dot| on_live(history, end, dot))
 }
 
-pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
+/// Checks a state, which is the first to show the versions in `new`.
+pub(super) fn on_state(history: &History, state: &KeyState, new: &[Dot]) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };
+    new.iter().try_for_each(|dot| check_not_repeated(history, siblings, *dot))?;
     // An attempt with ancestors stays in the state, and is only hidden from readers.
     siblings
         .iter()
         .filter(|(_, version)| version.ancestry.is_none())
         .try_for_each(|(dot, _)| check_not_retried(history, siblings, *dot))
+}
+
+/// Checks that a marked retry is not stored in a state whose list of requests has outgrown the first attempt.
+fn check_not_repeated(history: &History, siblings: &Siblings, dot: Dot) -> Check {
+    let retry = &history.dots[&dot];
+    let Some(op) = retry.op.filter(|op| history.ops[*op].retried_us.is_some()) else { return Ok(()) };
+    if retry.mark.and_then(|mark| mark.rank()) <= Some(0) || history.is_document(retry.key) {
+        return Ok(());
+    }
+    for first in history.attempts_of(dot) {
+        let stamp = history.dots[first].stamp;
+        let between_ms =
+            history.issued_us(dot).zip(history.issued_us(*first)).map(|(a, b)| a.abs_diff(b) / 1_000);
+        let clocks_agree =
+            between_ms.is_some_and(|ms| retry.stamp.millis <= stamp.millis + ms + SKEW_MS_MAX / 2);
+        let later = siblings.done().iter().filter(|done| done.stamp > stamp).count();
+        let is_gone = siblings.seen().contains(*first) && siblings.iter().all(|(live, _)| live != first);
+        if is_gone && clocks_agree && later >= REPLACED_MAX {
+            return violated(
+                "C16",
+                format!("op {op} was stored again as {dot}, after the key had forgotten {first}"),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Checks that a live version is not an earlier attempt of a retry that the key has replaced.
@@ -64,7 +91,6 @@ fn check_not_abandoned(history: &History, seen: &DotSet, dot: Dot) -> Check {
         if issued_us < history.issued_us(retry.dot)
             && is_replaced(retry.dot)
             && !Exemption::AttemptNotReplaced.applies_if(!is_marked)
-            && !Exemption::RetryBeforeFinalization.applies_if(history.ops[op].is_before_finalization)
             && !history.is_excused(retry)
         {
             return violated(

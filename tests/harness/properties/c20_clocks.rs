@@ -42,10 +42,13 @@ pub fn on_stamp(node: &str, stamp_ms: i64, others: Vec<i64>, error_ms: i64) -> C
 }
 
 /// Checks that a node that reports clock skew really is skewed. It knows the other clocks to within
-/// `error_ms`.
-pub fn on_refusal(node: &str, own_ms: i64, others: Vec<i64>, error_ms: i64) -> Check {
+/// `error_ms`. `has_ttl` says whether the refused request is a write with a time to live.
+pub fn on_refusal(node: &str, own_ms: i64, others: Vec<i64>, error_ms: i64, has_ttl: bool) -> Check {
     // Two members have no majority, so each refuses a time to live while the other's clock differs.
-    let (least, most) = if let [other] = others[..] { (other, other) } else { majority(others) };
+    let (least, most) = match others[..] {
+        [other] if has_ttl => (other, other),
+        _ => majority(others),
+    };
     let skew = SKEW_MS_MAX as i64 - error_ms;
     if own_ms > most.saturating_add(skew) || own_ms < least.saturating_sub(skew) {
         return Ok(());

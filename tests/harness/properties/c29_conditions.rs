@@ -4,7 +4,7 @@
 //!   and an if-absent write succeeds only if none of those left a value.
 //! - For any R and W, an if-unchanged write covers the writes that its own coordinator acknowledged earlier,
 //!   so one of two racing writes at one coordinator is rejected.
-//! - If two conditional writes succeed without seeing each other, at least one reply reports a sibling.
+//! - Once the cluster's upgrade is finalized, no two conditional writes succeed without seeing each other.
 
 use super::{Check, c8_freshness, c28_listings, violated};
 use crate::exemptions::Exemption;
@@ -104,8 +104,7 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
     Ok(())
 }
 
-/// Checks the latest acknowledgement: if it reported no sibling to a conditional write, no concurrent
-/// conditional write got the same report.
+/// Checks the latest acknowledgement: if it is of a conditional write, no concurrent one has succeeded.
 ///
 /// `is_retired` tells whether a replica has removed a dot from the key's context. Such a write, like a collected one, has
 /// been replaced even if no writer had seen it: a put also replaces the versions that its coordinator merges into it.
@@ -130,10 +129,7 @@ pub fn on_sole_winner(history: &History, is_retired: impl Fn(Dot) -> bool) -> Ch
             && is_visible(last, ack)
         {
             let (one, other) = (history.name(ack.dot), history.name(last.dot));
-            return violated(
-                "C29",
-                format!("{one} and {other} both met their conditions, and neither reply reported the other"),
-            );
+            return violated("C29", format!("{one} and {other} both met their conditions"));
         }
     }
     Ok(())

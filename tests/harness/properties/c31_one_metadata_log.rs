@@ -137,8 +137,8 @@ impl MetadataLog {
 /// Checks that a vote is durable when it is sent. `stored` is the ledger that is in the node's storage now.
 pub fn on_vote(name: &str, mut stored: Ledger, base: Head, ballot: Ballot, vote: &Vote) -> Check {
     let is_decided = stored.metadata().relation(base) == Relation::Behind;
-    let has_promise = stored.answer(&VoteRequest { base, ballot, decree: None }, None).is_some()
-        && stored.take_write().is_none();
+    let has_promise =
+        stored.answer(&VoteRequest { base, ballot, decree: None }).is_some() && stored.take_write().is_none();
     let is_kept = match vote {
         Vote::Promised(_) => has_promise,
         Vote::Accepted => has_promise && stored.accepted().is_some(),

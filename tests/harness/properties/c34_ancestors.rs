@@ -11,7 +11,7 @@ use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::model::plugin::{Base, PluginSibling};
 use merganser_core::model::request::Basis;
-use merganser_core::model::version::{DotSet, Era, Lineage, Past, Version};
+use merganser_core::model::version::{DotSet, Era, Lineage, Past, Siblings, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The writes that a value descends from, since its era began.
@@ -28,6 +28,8 @@ pub struct Descents {
     of_token: BTreeMap<Bytes, Descent>,
     /// The values of each descent. Reads of the same siblings differ once one of them has expired.
     values: BTreeMap<(KeyIndex, Descent), BTreeSet<Option<Bytes>>>,
+    /// The versions in proposals, each with its state's context.
+    proposed: BTreeMap<Dot, (Version, DotSet)>,
 }
 
 impl Descents {
@@ -70,6 +72,44 @@ impl Descents {
         self.of_token.insert(token.clone(), descent);
     }
 
+    /// Returns the descent of what a client has read, unless the node reads the key for it.
+    fn of_basis(&self, basis: Option<&Basis>) -> Option<Descent> {
+        match basis {
+            Some(Basis::Context(token) | Basis::Unchanged(token)) => self.of_token.get(token).cloned(),
+            Some(Basis::Blind) => Some(Descent::default()),
+            _ => None,
+        }
+    }
+
+    /// Keeps the versions of a proposal, which the next round may replace before any node commits them.
+    pub fn on_proposed(&mut self, proposal: &Siblings) {
+        for (dot, version) in proposal.iter().filter(|(_, version)| version.ancestry.is_some()) {
+            self.proposed.entry(*dot).or_insert_with(|| (version.clone(), proposal.seen().clone()));
+        }
+    }
+
+    /// Checks a checked write that was replaced before any node committed it. If its own round replaced it, there is no
+    /// version, and if its client had also read nothing, only the `lineage` of its reply tells its descent.
+    pub fn on_replaced(
+        &mut self,
+        history: &History,
+        dot: Dot,
+        basis: Option<&Basis>,
+        lineage: Option<&Lineage>,
+    ) -> Check {
+        let fact = &history.dots[&dot];
+        if let Some((version, context)) = self.proposed.remove(&dot) {
+            return self.on_version(history, fact.key, &(dot, version), &context, basis);
+        }
+        let descent = self.of_basis(basis).or_else(|| Some(known_dots(history, fact.key, lineage?)));
+        if let Some(mut descent) = descent.filter(|_| !self.of_dot.contains_key(&dot)) {
+            descent.dots.insert(dot);
+            self.values.entry((fact.key, descent.clone())).or_default().insert(fact.value.clone());
+            self.of_dot.insert(dot, descent);
+        }
+        Ok(())
+    }
+
     /// Checks a version of a state with this `context`. `basis` is that of the client's request, if a client wrote it.
     pub fn on_version(
         &mut self,
@@ -83,12 +123,7 @@ impl Descents {
             return Ok(());
         };
         let value = version.content.value().cloned();
-        let of_client = match basis {
-            Some(Basis::Context(token) | Basis::Unchanged(token)) => self.of_token.get(token).cloned(),
-            Some(Basis::Blind) => Some(Descent::default()),
-            _ => None,
-        };
-        let mut descent = match of_client {
+        let mut descent = match self.of_basis(basis) {
             Some(descent) => descent,
             // A write-back or a put on the condition of absence reads the key itself.
             None => {

@@ -3,6 +3,7 @@
 
 use super::{Check, Violation, violated};
 use crate::exemptions::Exemption;
+use crate::history::History;
 use crate::losses::Losses;
 use bytes::Bytes;
 use merganser_core::base::id::{Dot, KeyspaceId, Millis};
@@ -23,8 +24,6 @@ pub struct Log {
     shown: BTreeMap<BTreeSet<Dot>, u64>,
     /// The earliest expiry time of each row, by its storage key.
     expiries: BTreeMap<Bytes, Millis>,
-    /// When the last input of an entry expires, by the storage key of its part 0.
-    inputs_expire_at: BTreeMap<Bytes, Millis>,
 }
 
 impl Log {
@@ -48,7 +47,6 @@ impl Log {
             Ok(entry) if self.indexed.contains(&id) => {
                 let inputs = entry.conflict.inputs.iter().flat_map(|input| input.dots.clone()).collect();
                 self.complete.entry(inputs).or_default().insert(storage_key.clone());
-                self.inputs_expire_at.extend(entry.expires_at().map(|at| (storage_key.clone(), at)));
                 Ok(Some(entry))
             }
             entry => violated("C35", format!("part 0 of an entry is written before the rest: {entry:?}"))
@@ -96,13 +94,15 @@ impl Log {
     }
 
     /// Checks that the entry of every stored resolution is still on some disk, unless all its inputs have expired.
-    pub fn check_kept(&self, on_disks: &BTreeSet<Bytes>, latest_clock: Millis) -> Check {
+    pub fn check_kept(&self, history: &History, on_disks: &BTreeSet<Bytes>, latest_clock: Millis) -> Check {
         let has_expired = |row: &Bytes| self.expiries.get(row).is_some_and(|at| *at <= latest_clock);
-        let has_ended = |row: &Bytes| self.inputs_expire_at.get(row).is_some_and(|at| *at <= latest_clock);
+        let is_gone = |dot: &Dot| history.dots.get(dot).is_some_and(|fact| fact.is_gone(latest_clock));
+        let expires = |dot: &Dot| history.dots.get(dot).is_some_and(|fact| fact.expires_at.is_some());
         for inputs in &self.stored {
             let rows = &self.complete[inputs];
+            let has_ended = inputs.iter().all(is_gone) && inputs.iter().any(expires);
             if rows.is_disjoint(on_disks)
-                && !rows.iter().any(has_ended)
+                && !has_ended
                 && !Exemption::ExpiredByWrongClock.applies_if(rows.iter().any(has_expired))
             {
                 return violated("C35", format!("the log entry for {inputs:?} was lost"));

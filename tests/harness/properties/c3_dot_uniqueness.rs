@@ -7,9 +7,17 @@
 use super::{Check, violated};
 use crate::history::{DotFact, History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{KeyState, Version};
+use merganser_core::model::version::{CheckedDots, KeyState, Version};
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
+    // A checked write that its own round has replaced is in no stored version.
+    let live = state.live_dots();
+    for past in state.consensus().iter().flat_map(|consensus| &consensus.history.writes) {
+        let dot = CheckedDots::of(&history.keys[key].storage_key).dot(past.revision);
+        if let Some(op) = history.op_marked(past.request).filter(|_| !live.contains(&dot)) {
+            history.infer(dot, op, past.stamp());
+        }
+    }
     match state {
         KeyState::Causal(siblings) => {
             for (dot, version) in siblings.iter() {
@@ -20,9 +28,6 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
                     }
                     if op.is_some_and(|op| history.ops[op].is_conditional) {
                         history.condition_met_within(key, *dot, state);
-                    }
-                    if version.request.is_some_and(|mark| siblings.seen().contains(mark.of_retry().dot())) {
-                        history.retries.insert(*dot);
                     }
                 }
                 on_version(history, key, *dot, version)?;
@@ -46,6 +51,9 @@ fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version)
         stamp: version.stamp,
         merged_from: version.receipt.as_ref().map(|receipt| receipt.merged_from.clone()).unwrap_or_default(),
     };
+    if history.inferred.remove(&dot) && history.dots[&dot].op == fact.op {
+        history.dots.remove(&dot);
+    }
     match history.dots.get(&dot) {
         Some(known) if known.is_same_write(&fact) => Ok(()),
         Some(known) => violated("C3", format!("{dot} was {known:?} and is {fact:?}")),
@@ -56,9 +64,7 @@ fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version)
             if let Some(op) = fact.op.filter(|_| version.ancestry.is_some()) {
                 history.attempts_with_ancestors.entry(op).or_default().push(dot);
             }
-            let lists_requests =
-                version.ancestry.as_ref().is_some_and(|ancestry| ancestry.requests.is_some());
-            if version.receipt.is_some() && lists_requests && !history.is_document(key) {
+            if version.receipt.is_some() && version.ancestry.is_some() && !history.is_document(key) {
                 history.write_backs_with_ancestors.insert(dot);
             }
             history.learn(dot, fact);

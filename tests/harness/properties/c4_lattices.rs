@@ -42,14 +42,8 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     let may_have_failed = |ack: &Acknowledgement| {
         history.is_excused(ack) || Exemption::DeleteBeforeCheckpoint.applies_if(ack.is_behind_checkpoint)
     };
-    for id in &held {
-        let op = &history.ops[*id as usize - 1];
-        if deletes_of(*id).all(may_have_failed)
-            || Exemption::RetryBeforeFinalization
-                .applies_if(op.is_before_finalization && op.attempts - op.refused > 1)
-        {
-            return Ok(());
-        }
+    if held.iter().any(|id| deletes_of(*id).all(may_have_failed)) {
+        return Ok(());
     }
     if has_forgotten_duplicate(history, end.key, fragments) {
         return Ok(());

@@ -21,15 +21,31 @@ pub fn on_unserved(request: usize, problem: Option<&Problem>, is_rotten: bool) -
 
 /// Checks the records of a key, each with the name of its node, long after its last write.
 pub fn on_idle(key: usize, records: &[(String, KeyState)]) -> Check {
-    if records.iter().all(|(_, state)| *state == records[0].1) {
+    if records.iter().all(|(_, state)| is_equal(state, &records[0].1)) {
         return Ok(());
     }
     violated("C51", format!("the replicas of atomic key {key} stay different: {records:?}"))
 }
 
+/// Replicas of siblings may remember different requests.
+fn is_equal(one: &KeyState, other: &KeyState) -> bool {
+    if let KeyState::Causal(_) = one {
+        one.digest() == other.digest() && one.consensus() == other.consensus()
+    } else {
+        one == other
+    }
+}
+
 /// Checks the records of a key long after its value was deleted or has expired.
 pub fn on_deleted(key: usize, records: &[(String, KeyState)], now: Millis) -> Check {
-    let is_from_future = |(_, state): &(String, KeyState)| matches!(state, KeyState::Atomic(it) if it.promised.time().max(it.history.kept_until) > now.after(FAR_MS));
+    let is_from_future = |(_, state): &(String, KeyState)| {
+        let kept_until = if let KeyState::Atomic(it) = state {
+            Some(it.history.kept_until)
+        } else {
+            state.collectable_at()
+        };
+        state.ballots().0.time().max(kept_until.unwrap_or_default()) > now.after(FAR_MS)
+    };
     if records.is_empty() || Exemption::WrittenInFuture.applies_if(records.iter().all(is_from_future)) {
         return Ok(());
     }

@@ -21,8 +21,8 @@ impl Accepted {
 }
 
 /// Checks a vote against the state that is in its node's storage now.
-pub fn on_vote(name: &str, (promised, accepted): (Ballot, Ballot), stored: &Acceptor) -> Check {
-    if (promised, accepted) <= (stored.promised, stored.accepted) {
+pub fn on_vote(name: &str, (promised, accepted): (Ballot, Ballot), stored: (Ballot, Ballot)) -> Check {
+    if (promised, accepted) <= stored {
         return Ok(());
     }
     violated("C52", format!("{name} votes with {promised:?} and {accepted:?}, but has stored {stored:?}"))

@@ -6,7 +6,7 @@
 
 use super::{Check, Final, c1_no_lost_ack::ids_of, violated};
 use crate::history::{END, History, KeyIndex};
-use merganser_core::model::version::{DoneSet, KeyState, codec};
+use merganser_core::model::version::{DoneSet, KeyState};
 use std::collections::BTreeSet;
 
 /// Returns whether all replicas of a key are equal.
@@ -21,7 +21,7 @@ fn same(history: &History, key: KeyIndex, left: &KeyState, right: &KeyState) -> 
             let ids = |fragments: &merganser_core::model::version::Fragments| -> BTreeSet<u64> {
                 fragments.iter().filter_map(|f| ids_of(history, key, &f.value)).flatten().collect()
             };
-            codec::digest(left) == codec::digest(right) && ids(a) == ids(b)
+            left.digest() == right.digest() && ids(a) == ids(b)
         }
         _ => comparable(left) == comparable(right),
     }

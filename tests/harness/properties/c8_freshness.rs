@@ -4,11 +4,14 @@
 //! Only reads and writes without fallback replicas are checked. A replaced disk does not count for reads
 //! until it is rebuilt (R17), so losing a disk does not permit a stale read. The exemptions are those of
 //! limitations.md, P6: see `History::may_miss` and `World::are_unknowingly_lost`.
+//!
+//! Every read, whatever its quorum, includes a primary that is not being rebuilt.
 
 use super::{Check, c42_level_pairs, violated};
 use crate::history::{History, OpIndex};
 use crate::quorums::Quorum;
 use merganser_core::base::id::Dot;
+use merganser_core::model::request::Acks;
 use merganser_core::model::version::{Context, Stamp};
 
 /// A read that is checked.
@@ -22,6 +25,14 @@ pub struct Read<'a> {
     pub quorum: Quorum,
     /// The machines whose copies it depends on, if they are known.
     pub readers: Option<&'a [usize]>,
+}
+
+/// Checks that a sloppy read has counted a complete primary.
+pub fn on_sloppy_read(op: OpIndex, acks: &Acks) -> Check {
+    match acks.replicas.iter().all(|replica| acks.fallbacks.contains(replica)) {
+        true => violated("C8", format!("op {op} is answered without a complete primary: {acks:?}")),
+        false => Ok(()),
+    }
 }
 
 /// Checks a read that returned `context`.

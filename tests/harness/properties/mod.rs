@@ -74,6 +74,7 @@ pub mod c52_votes;
 pub mod c53_expiry;
 pub mod c54_feeds;
 pub mod c57_nothing_returns;
+pub mod c58_checked_writes;
 pub mod c5_no_false_concurrency;
 pub mod c6_convergence;
 pub mod c7_hints;
@@ -103,6 +104,7 @@ pub fn violated(property: &'static str, text: String) -> Check {
 
 /// Checks the properties of any state of a key that a node writes or sends.
 pub fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
+    let new = Vec::from_iter(state.live_dots().into_iter().filter(|dot| !history.dots.contains_key(dot)));
     c1_no_lost_ack::on_state(history, key, state);
     c3_dot_uniqueness::on_state(history, key, state)?;
     c4_lattices::on_state(history, key, state);
@@ -113,7 +115,7 @@ pub fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check
     if !history.is_document(key) {
         c11_plugins::on_state(history, key, state)?;
     }
-    c16_no_second_effect::on_state(history, state)?;
+    c16_no_second_effect::on_state(history, state, &new)?;
     c53_expiry::on_state(history, key, state)?;
     c19_checked::on_state(history, key, state)
 }

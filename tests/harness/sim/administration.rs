@@ -166,7 +166,10 @@ fn scratch_put(keyspace: String, rng: &mut SeededRng) -> Request {
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        lead_ms: None,
         store_by_ms: None,
+        entry: None,
+        session: None,
         operation,
     }
 }

@@ -1,26 +1,40 @@
 //! Passes the versions, replies and merges of keyspaces that keep ancestors to the checker of C34.
 
+use super::clients::Attempt;
 use super::plugins::Plugin;
 use super::world::World;
-use crate::history::KeyIndex;
+use crate::history::{KeyIndex, OpIndex};
 use crate::properties::Check;
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::model::plugin::{Base, PluginCall};
-use merganser_core::model::request::{GetReply, Operation};
+use merganser_core::model::request::{Basis, GetReply, Operation};
 use merganser_core::model::version::{Context, KeyState};
+
+/// Returns the basis of the last attempt of a client's write.
+fn basis_of(attempts: &[Attempt], op: Option<OpIndex>) -> Option<&Basis> {
+    match &attempts.iter().rfind(|attempt| Some(attempt.op) == op)?.request.operation {
+        Operation::Put { basis, .. } | Operation::Delete { basis, .. } => Some(basis),
+        _ => None,
+    }
+}
 
 impl World {
     pub(super) fn check_lineages(&mut self, key: KeyIndex, state: &KeyState) -> Check {
         let KeyState::Causal(siblings) = state else { return Ok(()) };
+        let history = &self.history;
         for entry in siblings.iter().filter(|(_, version)| version.ancestry.is_some()) {
-            let op = self.history.dots[&entry.0].op;
-            let attempt = self.attempts.iter().rfind(|attempt| Some(attempt.op) == op);
-            let basis = match attempt.map(|attempt| &attempt.request.operation) {
-                Some(Operation::Put { basis, .. } | Operation::Delete { basis, .. }) => Some(basis),
-                _ => None,
-            };
-            self.descents.on_version(&self.history, key, entry, siblings.seen(), basis)?;
+            let is_replaced = |dot: &&Dot| **dot != entry.0 && siblings.seen().contains(**dot);
+            for dot in history.inferred.iter().filter(is_replaced) {
+                self.descents.on_replaced(
+                    history,
+                    *dot,
+                    basis_of(&self.attempts, history.dots[dot].op),
+                    None,
+                )?;
+            }
+            let basis = basis_of(&self.attempts, history.dots[&entry.0].op);
+            self.descents.on_version(history, key, entry, siblings.seen(), basis)?;
         }
         Ok(())
     }
@@ -45,8 +59,12 @@ impl World {
     }
 
     /// Records the context of a write's reply.
-    pub(super) fn note_write(&mut self, key: KeyIndex, dot: Dot, token: &Bytes, context: &Context) {
+    pub(super) fn note_write(&mut self, key: KeyIndex, dot: Dot, token: &Bytes, context: &Context) -> Check {
         if let Some(parent) = &context.parent {
+            if self.history.inferred.contains(&dot) {
+                let basis = basis_of(&self.attempts, self.history.dots[&dot].op);
+                self.descents.on_replaced(&self.history, dot, basis, Some(&parent.lineage))?;
+            }
             let value = self.history.dots.get(&dot).map(|fact| fact.value.clone());
             self.descents.on_reply(
                 &self.history,
@@ -55,6 +73,7 @@ impl World {
                 value,
             );
         }
+        Ok(())
     }
 
     pub(super) fn check_bases(&mut self, plugin: Plugin, call: &PluginCall) -> Check {

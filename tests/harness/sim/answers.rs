@@ -18,7 +18,7 @@ use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
 use crate::properties::{
     Check, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
     c8_freshness, c9_no_phantom, c10_lww_maximum, c13_members, c14_progress, c20_clocks, c29_conditions,
-    c33_unnoticed, violated,
+    c33_unnoticed, c58_checked_writes, violated,
 };
 use crate::quorums::Quorum;
 use bytes::Bytes;
@@ -204,6 +204,10 @@ impl World {
             c3_dot_uniqueness::on_dot_returned(&mut self.history, reply.dot, op)?;
         }
         let context = self.decode_context(key, &reply.context)?;
+        if let Some(stamp) = context.stamp {
+            // An `lww` write can lose before its key is stored.
+            self.history.infer(reply.dot, op, stamp);
+        }
         let stamp = self.history.dots.get(&reply.dot).map_or(Stamp::default(), |fact| fact.stamp);
         let policy = self.history.keys[key].policy.clone();
         if policy == Policy::Lww {
@@ -249,8 +253,10 @@ impl World {
         seen.stamp = seen.stamp.max(stamp);
         let alone = if let [node] = reply.acks.replicas[..] { Some(node) } else { None };
         let (is_put, is_conditional) = (matches!(facts.what, What::Put(..)), facts.is_conditional);
-        // In `lww`, "both can succeed unnoticed" (api.md, "Conditional writes").
-        let is_sole_winner = is_put && is_conditional && policy != Policy::Lww && reply.siblings <= 1;
+        // The context of an `lww` key names only its last write.
+        let is_ordered = c58_checked_writes::is_checked(&self.history.keys[key].storage_key, reply.dot)
+            && !self.atomic.is_void;
+        let is_sole_winner = is_put && is_conditional && policy != Policy::Lww && is_ordered;
         let may_be_passed_on = reply.acks.is_sloppy() || self.options.move_period_us > 0;
         let is_holder =
             |node: &usize| may_be_passed_on || reply.acks.replicas.contains(&self.machines[*node].id);
@@ -282,7 +288,7 @@ impl World {
         if is_document {
             base = self.on_edit_acknowledged(attempt, reply)?;
         } else {
-            self.note_write(key, reply.dot, &reply.context, &context);
+            self.note_write(key, reply.dot, &reply.context, &context)?;
         }
         let documents = base.as_deref().and_then(Document::decode).into_iter().collect();
         Ok(Memory { token: reply.context.clone(), seen, base, documents })
@@ -480,7 +486,7 @@ impl World {
         context: &Context,
     ) -> Check {
         if acks.is_sloppy() {
-            return Ok(());
+            return c8_freshness::on_sloppy_read(op, acks);
         }
         let readers: Vec<usize> = acks.replicas.iter().filter_map(|id| self.node_of(*id)).collect();
         // A scan does not name its replicas, and a new replica may have copied the key from a stale one.

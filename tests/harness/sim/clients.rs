@@ -5,7 +5,6 @@
 //! `workload.rs` chooses the requests, and `answers.rs` checks the replies.
 
 use super::levels::Entry;
-use super::machine::Machine;
 use super::workload::{self, Memory};
 use super::world::{Due, World};
 use crate::history::{History, KeyIndex, Op, OpIndex, What};
@@ -13,7 +12,6 @@ use crate::properties::{Check, c14_progress};
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::uptime::Uptime;
-use merganser_core::model::catalog::Protocol;
 use merganser_core::model::request::{Basis, Level, Operation, Outcome, Request, Sloppiness, Want};
 use merganser_core::protocol::event::Event;
 
@@ -25,6 +23,8 @@ const REPEAT_US_MAX: u64 = 500_000;
 const TIMEOUT_US: u64 = 200_000;
 /// The most round trips between datacenters that a request takes without faults, even while members change.
 const ROUND_TRIPS_MAX: u64 = 10;
+/// The round trips that Paxos adds to a checked write: the round ahead of it, its own, and one repetition of each.
+const CHECK_ROUND_TRIPS_MAX: u64 = 8;
 /// The shortest timeout without faults. A write turns to fallback replicas after a third of its timeout, which a
 /// healthy replica with slow reads must not exceed.
 const CALM_TIMEOUT_MS_MIN: u64 = 90;
@@ -136,20 +136,10 @@ impl World {
         if self.history.is_document(plan.key) {
             self.plan_edit(client, &mut plan);
         }
-        let is_older = |machine: &Machine| machine.protocol() < Protocol::V4;
-        if self.healthy && self.machines.iter().any(is_older) {
-            // A node of the older release would reject these features, so avoid them while requests must
-            // succeed.
-            plan.at_least.clear();
-            plan.basis = match plan.basis {
-                Basis::Unchanged(token) => Basis::Context(token),
-                Basis::Absent => Basis::Blind,
-                basis => basis,
-            };
-        }
         let op = self.history.begin(Op {
             is_conditional: matches!(plan.what, What::Put(..) | What::Delete)
                 && matches!(plan.basis, Basis::Unchanged(_) | Basis::Absent),
+            ttl_ms: plan.ttl_ms,
             ..Op::new(client, plan.key, plan.what.clone(), plan.seen, self.now_us)
         });
         if plan.ttl_ms.is_some() {
@@ -180,7 +170,8 @@ impl World {
         };
         let timeout_ms = if self.healthy { 5_000 } else { self.client_rng.between(20, 800) };
         // Without faults, requests between datacenters must have time to succeed.
-        let timeout_ms = timeout_ms + self.options.calm * ROUND_TRIPS_MAX * self.options.wan_ms;
+        let round_trips = ROUND_TRIPS_MAX + u64::from(operation.is_checked()) * CHECK_ROUND_TRIPS_MAX;
+        let timeout_ms = timeout_ms + self.options.calm * round_trips * self.options.wan_ms;
         let timeout_ms = timeout_ms.max(self.options.calm * CALM_TIMEOUT_MS_MIN);
         let mut request = self.request(plan.key, plan.level, timeout_ms, operation);
         request.sloppiness = plan.sloppiness;
@@ -205,7 +196,10 @@ impl World {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            lead_ms: None,
             store_by_ms: None,
+            entry: None,
+            session: None,
             operation,
         }
     }
@@ -295,11 +289,6 @@ impl World {
             facts.retried_us.get_or_insert(self.now_us);
         }
         facts.attempts += 1;
-        let may_be_behind = |machine: &Machine| match &machine.process {
-            Some(process) => process.node.catalog().protocol() < Protocol::V9,
-            None => self.options.upgrade == 1,
-        };
-        facts.is_before_finalization |= self.machines.iter().any(may_be_behind);
         facts.awaited_until_us = facts.awaited_until_us.max(until_us);
         let name = &self.machines[node].name;
         self.trace.note(self.now_us, "->", [client.unwrap_or(99) as u64, op as u64, node as u64], || {

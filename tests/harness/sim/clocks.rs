@@ -6,9 +6,11 @@ use super::machine::EPOCH_MS;
 use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::{Check, c20_clocks};
+use merganser_core::base::id::ClientTicket;
 use merganser_core::cluster::membership::Gossip;
-use merganser_core::model::request::{Outcome, Problem};
+use merganser_core::model::request::{ApplyOptions, Operation, Outcome, Problem};
 use merganser_core::model::version::KeyState;
+use merganser_core::protocol::event::Event;
 use merganser_core::protocol::message::Message;
 use std::collections::BTreeMap;
 
@@ -110,15 +112,32 @@ impl World {
         c20_clocks::on_stamp(&self.machines[node].name, ahead_ms, others, error_ms as i64)
     }
 
+    /// Remembers a request that starts a time to live. No simulated keyspace has one by default.
+    pub(super) fn note_ttl(&mut self, event: &Event) {
+        if let Event::Client { ticket, request } = event
+            && let Operation::Put { ttl_ms: Some(1..), .. }
+            | Operation::Apply { options: ApplyOptions { ttl_ms: Some(1..), .. }, .. } = request.operation
+        {
+            self.ttl_tickets.insert(*ticket);
+        }
+    }
+
     /// Checks that a node that replies with a clock skew error about itself really is skewed.
-    pub(super) fn check_skew_refusal(&mut self, node: usize, outcome: &Outcome) -> Check {
+    pub(super) fn check_skew_refusal(
+        &mut self,
+        node: usize,
+        ticket: ClientTicket,
+        outcome: &Outcome,
+    ) -> Check {
         let machine = &self.machines[node];
         match outcome {
             Outcome::Failed(Problem::ClockSkew { node: whose, .. }) if *whose == machine.name => {}
             _ => return Ok(()),
         }
         let Some((others, error_ms)) = self.clocks_known_to(node) else { return Ok(()) };
-        let check = c20_clocks::on_refusal(&machine.name, machine.ahead_ms(), others, error_ms as i64);
+        let has_ttl = self.ttl_tickets.contains(&ticket);
+        let check =
+            c20_clocks::on_refusal(&machine.name, machine.ahead_ms(), others, error_ms as i64, has_ttl);
         self.count("refusal checked");
         check
     }

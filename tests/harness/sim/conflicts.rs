@@ -40,7 +40,7 @@ impl World {
             return violated("C9", format!("a state of a key that no client used: {key:?}"));
         }
         match record.map(codec::state) {
-            Some(Ok(KeyState::Lww(Register { winner }))) => {
+            Some(Ok(KeyState::Lww(Register { winner, .. }))) => {
                 if let Some(at) =
                     winner.as_ref().map(|(_, row)| Millis(row.stamp.millis).after(CONFLICT_LOG_MS))
                 {
@@ -67,7 +67,7 @@ impl World {
             return Ok(());
         }
         let on_disks = self.machines.iter().flat_map(|machine| machine.keys_on_disk()).collect();
-        self.conflict_log.check_kept(&on_disks, self.latest_clock)?;
+        self.conflict_log.check_kept(&self.history, &on_disks, self.latest_clock)?;
         self.wait_until(5_000_000, |world| world.conflict_log.unlogged().next().is_none())?;
         self.conflict_log.check_shown(&self.history.losses, self.log_misses())
     }

@@ -95,8 +95,7 @@ impl World {
         let mut edits = if rng.chance(500) { layout.default_edits() } else { Vec::new() };
         let holders: Vec<(Datacenter, u32)> = holders_after(layout, &edits).into_iter().collect();
         let Some(&(datacenter, most)) = rng.pick(&holders) else { return Vec::new() };
-        let trades = self.options.trades_copies > 0;
-        let is_random = !trades && self.options.gathers_copies == 0;
+        let is_random = self.options.gathers_copies == 0;
         let leaves = is_random && holders.len() > 1 && rng.chance(150);
         if leaves {
             let members = layout.members.iter().filter(|it| it.ring.datacenter == datacenter);
@@ -106,11 +105,7 @@ impl World {
         let holders = holders_after(layout, &edits);
         for (keyspace, present) in factors {
             let mut copies: Counts = present.iter().collect();
-            let edit = match (is_random, trades) {
-                (true, _) => CopiesEdit::random(rng),
-                (false, true) => CopiesEdit::AllInOne,
-                (false, false) => CopiesEdit::OnlyInOne,
-            };
+            let edit = if is_random { CopiesEdit::random(rng) } else { CopiesEdit::OnlyInOne };
             match edit {
                 _ if leaves => {
                     copies.remove(&datacenter);

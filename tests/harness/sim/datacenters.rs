@@ -45,10 +45,7 @@ impl Options {
     pub(super) fn tune_for_datacenter_mutant(&mut self) {
         let Some(Bug::Core(
             mutant @ (Mutant::RemoteCountsAsLocal
-            | Mutant::PairsAcrossDcs
-            | Mutant::PassOnlyLocal
             | Mutant::QuorumNotScaled
-            | Mutant::RelayAckIsAll
             | Mutant::ForgetsAcrossCut
             | Mutant::RemoteFallbackTimer
             | Mutant::LagFromRoundEnd),
@@ -70,20 +67,9 @@ impl Options {
                 self.anti_entropy_period_ms = 300;
             }
         }
-        if let Mutant::PairsAcrossDcs | Mutant::PassOnlyLocal | Mutant::QuorumNotScaled = mutant {
+        if mutant == Mutant::QuorumNotScaled {
             self.tune_for_copies(rng);
             (self.founders, self.copies_permille, self.arcs) = (self.nodes, 1_000, 1);
-        }
-        if let Mutant::PairsAcrossDcs | Mutant::PassOnlyLocal = mutant {
-            // Changes finish soon, and a key is rarely written or repaired during one.
-            (self.wan_ms, self.gossip_period_ms, self.loss_permille) = (WAN_MS_MIN, 40, 100);
-            (self.keys, self.anti_entropy_period_ms, self.collect_period_ms) = (40, 2_000, 0);
-            (self.list_period_us, self.sloppy_permille) = (0, 1);
-        }
-        if mutant == Mutant::PairsAcrossDcs {
-            // One datacenter loses copies in the change in which the other gains some.
-            (self.trades_copies, self.replicas) = (1, 2);
-            (self.read_quorum, self.write_quorum) = (2, 1);
         }
     }
 

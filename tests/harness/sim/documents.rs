@@ -118,18 +118,10 @@ impl Options {
     fn tune_for_json_mutant(&mut self, mutant: Mutant) {
         match mutant {
             Mutant::ReplacesUnreceived => (self.keys, self.editors, self.isolation_permille) = (2, 4, 300),
-            Mutant::ReplaysFirstAttempt => {
-                (self.keys, self.patch_permille, self.isolation_permille) = (2, 500, 300)
-            }
             Mutant::ShowsAbandonedAttempt => {
                 (self.keys, self.usual_key_permille, self.delete_permille) = (4, 1_000, 400);
                 self.isolation_permille = 300;
             }
-            Mutant::AwaitsCollectedWrites => {
-                (self.keys, self.usual_key_permille, self.delete_permille) = (4, 700, 400);
-                self.collect_period_ms = 10;
-            }
-            Mutant::StepSpansJoin => return self.tune_for_three_coordinators(),
             _ => return,
         }
         self.remove_faults();
@@ -140,69 +132,13 @@ impl Options {
         (self.clients, self.think_us_max) = (4, 300_000);
     }
 
-    /// Replaces all options with three busy coordinators, whose lost messages make them join in different orders.
-    fn tune_for_three_coordinators(&mut self) {
-        *self = Options {
-            seed: self.seed,
-            ops: self.ops,
-            bug: self.bug,
-            nodes: 3,
-            datacenters: 3,
-            wan_ms: 60,
-            replicas: 1,
-            read_quorum: 1,
-            write_quorum: 1,
-            keyspaces: DOCUMENTS,
-            keys: 1,
-            json: 1,
-            ancestors: 16,
-            conflict_log: 1,
-            clients: 9,
-            local_clients: 1,
-            think_us_max: 20_000,
-            patch_permille: 900,
-            leaves_siblings: 1,
-            loss_permille: 200,
-            delay_us_min: 100,
-            delay_us_max: 1_000,
-            disk_us_max: 200,
-            plugin_us_max: 10,
-            gossip_period_ms: 150,
-            anti_entropy_period_ms: 2_000,
-            memtable_bytes: 64 << 10,
-            ..Options::default()
-        };
-    }
-
     /// If the run has a mutant of merging at write, creates the conditions that trigger it.
     pub(super) fn tune_for_document_mutant(&mut self) {
         if let Some(Bug::Core(mutant)) = self.bug {
             self.tune_for_json_mutant(mutant);
         }
-        let Some(Bug::Core(
-            mutant @ (Mutant::ReplyCoversMerge
-            | Mutant::SameBaseIsResend
-            | Mutant::MergesWhenBehind
-            | Mutant::EightEdits
-            | Mutant::ReplaysResends
-            | Mutant::UnpinsOnHeartbeat
-            | Mutant::NewestIsTrunk
-            | Mutant::MergeNotLogged
-            | Mutant::OverlapAccepted),
-        )) = self.bug
-        else {
-            return;
-        };
-        let rng = &mut SeededRng::new(self.seed).fork(9);
-        self.tune_for_documents(rng);
-        match mutant {
-            Mutant::EightEdits | Mutant::ReplaysResends => self.repeat_permille = 400,
-            Mutant::UnpinsOnHeartbeat | Mutant::NewestIsTrunk if !self.has_two_coordinators() => {
-                (self.move_period_us, self.fewer_copies_permille) = (0, 0);
-                (self.stubs, self.delete_permille) = (0, 0);
-                self.tune_for_two_coordinators(rng);
-            }
-            _ => {}
+        if let Some(Bug::Core(Mutant::ReplyCoversMerge | Mutant::MergeNotLogged)) = self.bug {
+            self.tune_for_documents(&mut SeededRng::new(self.seed).fork(9));
         }
     }
 }

@@ -40,6 +40,7 @@ impl World {
         let wall = self.machines[node].wall(self.now_us);
         self.latest_clock = self.latest_clock.max(now).max(wall);
         self.history.lifetimes.latest_clock = self.latest_clock;
+        self.note_ttl(&event);
         let mut effects = std::mem::take(&mut self.effects);
         let mut is_outdated = false;
         let machine = &mut self.machines[node];
@@ -55,7 +56,9 @@ impl World {
             self.moves.placed_before = process.node.metadata().layout.placed;
             process.node.set_time((self.now_us - process.begun_us) / 1000, wall);
             process.node.handle(now, event, &mut effects);
-            self.history.issued(process.node.last_dot(), self.now_us);
+            for dot in process.node.last_checked_dots().chain([process.node.last_dot()]) {
+                self.history.issued(dot, self.now_us);
+            }
             c32_moves::on_routing(&machine.name, &process.node.metadata().layout, process.node.ring())?;
         }
         let counted = self.unverified.take().map_or(Ok(()), |peer| {
@@ -106,7 +109,7 @@ impl World {
                     self.send(node, to, &message)?;
                 }
                 Effect::Reply { ticket, outcome } => {
-                    self.check_skew_refusal(node, &outcome)?;
+                    self.check_skew_refusal(node, ticket, &outcome)?;
                     self.reply(node, ticket, outcome)?;
                 }
                 Effect::Read { ticket, key } => self.begin_read(node, ticket, key, false),
@@ -481,9 +484,6 @@ impl World {
         if self.refuses_process(peer, message) {
             self.presence.refused_us.insert((node, peer), self.now_us);
         }
-        if self.knows_boot(node, peer) {
-            c27_releases::on_sent(&self.machines[peer].name, self.machines[peer].protocol(), message)?;
-        }
         self.check_message(node, peer, message)?;
         if matches!(message, Message::Replicate { .. } | Message::Relay { .. } | Message::Hint { .. }) {
             self.state_sent(node);
@@ -577,10 +577,6 @@ impl World {
         });
         let peer = self.machines[from].id;
         match Message::decode(bytes) {
-            Ok(message) if c27_releases::is_unknown(self.machines[to].protocol(), &message) => {
-                self.count("message of a later release");
-                Ok(())
-            }
             Ok(message) => {
                 c27_releases::on_received(&self.machines[to].name, self.machines[to].protocol(), &message)?;
                 self.record_clock_sample(from, to, &message);

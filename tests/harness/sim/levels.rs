@@ -109,7 +109,10 @@ impl World {
         if entry.begun_us < FIRST_PARTITION_US || !self.is_calm_at(node, entry.begun_us) {
             return Ok(());
         }
-        if let Outcome::Failed(problem) = outcome {
+        // A checked write needs a majority of all datacenters.
+        if let Outcome::Failed(problem) = outcome
+            && !(request.operation.is_checked() && self.options.wan_fault_period_us > 0)
+        {
             return c41_local_levels::on_problem(op, problem, self.may_be_stale(attempt, problem));
         }
         if self.network.has_blocked_links() {

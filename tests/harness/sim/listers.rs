@@ -4,7 +4,6 @@
 //! Each page is checked by `properties/c28_listings.rs`.
 
 use super::levels::Entry;
-use super::machine::Machine;
 use super::rng::SeededRng;
 use super::workload::PARTITION;
 use super::world::{Due, World};
@@ -15,7 +14,6 @@ use crate::quorums::Quorum;
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::key::SortRange;
-use merganser_core::model::catalog::Protocol;
 use merganser_core::model::request::{Acks, GetReply, Item, Level, Operation, Outcome, Scan, Show};
 use merganser_core::model::storage_key;
 use merganser_core::model::version::Siblings;
@@ -256,9 +254,7 @@ impl World {
 
     /// Checks C28 once the replicas are equal: a scan lists exactly the keys that have a value.
     pub(super) fn check_listings(&mut self, ends: &[Final]) -> Check {
-        // Nodes of the older release do not support scans.
-        let is_older = |machine: &Machine| machine.protocol() < Protocol::V4;
-        if self.options.list_period_us == 0 || self.machines.iter().any(is_older) {
+        if self.options.list_period_us == 0 {
             return Ok(());
         }
         let mut keyspaces = BTreeSet::new();

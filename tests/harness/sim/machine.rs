@@ -79,8 +79,6 @@ pub(super) struct Machine {
     last_actor: Option<ActorId>,
     /// Whether the machine runs the previous release.
     pub(super) is_older: bool,
-    /// The protocol of that release.
-    pub(super) older_protocol: Protocol,
     /// Whether the machine is not a member. It runs nothing until it is invited.
     pub(super) is_outside: bool,
     /// The metadata version of the last invitation.
@@ -216,7 +214,6 @@ impl Machine {
             durable_writes: DurableWrites::default(),
             last_actor: None,
             is_older: false,
-            older_protocol: Protocol::OLDEST,
             is_outside: false,
             invited_at: None,
             was_declared_lost: false,
@@ -225,7 +222,7 @@ impl Machine {
 
     /// Returns the protocol version of the machine's release.
     pub(super) fn protocol(&self) -> Protocol {
-        if self.is_older { self.older_protocol } else { Protocol::NEWEST }
+        if self.is_older { Protocol::OLDEST } else { Protocol::NEWEST }
     }
 
     /// Returns the disk that its process has announced.
@@ -267,7 +264,6 @@ impl Machine {
         }
         // Sizes at which the few small values of a run fill several tables and value files.
         merganser_storage::Options {
-            value_files: true,
             large_value_bytes: 8,
             block_bytes: 256,
             partition_blocks: 2,
@@ -328,10 +324,6 @@ impl Machine {
         {
             identity.incarnation = Incarnation { actor, issued: highest_counter(&db, actor) };
         }
-        let durability = match options.bug {
-            Some(Bug::MarkerNotSynced) => merganser_storage::Durability::None,
-            _ => merganser_storage::Durability::Sync,
-        };
         let body = |key| read(key).map(|record| record.map(|record| record.body));
         let (metadata, journal) = (body(storage_key::metadata())?, body(storage_key::journal())?);
         let mut ops = vec![to_op(renewed)];
@@ -350,7 +342,8 @@ impl Machine {
         if protocol > self.protocol() {
             return Err(damaged("catalog", &format!("is of protocol {protocol}")));
         }
-        db.write(ops, durability).map_err(|error| BootFailure::Disk(error.to_string()))?;
+        db.write(ops, merganser_storage::Durability::Sync)
+            .map_err(|error| BootFailure::Disk(error.to_string()))?;
         self.boots += 1;
         self.last_actor = Some(identity.incarnation.actor);
         let node = Node::new(config, identity, ledger, fresh.seed);

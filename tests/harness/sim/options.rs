@@ -139,8 +139,6 @@ options! {
     /// A cluster-wide change: 1 for a rolling upgrade, 2 for a rotation of the context signing key, 0 for
     /// none.
     upgrade,
-    /// 1 if that upgrade starts from protocol 8, and 0 if from the oldest.
-    from_protocol_8,
     /// The mean time between two scans; 0 disables them.
     list_period_us,
     /// The share of writes that are conditional.
@@ -194,8 +192,6 @@ options! {
     copies_permille,
     /// The probability that a keyspace begins with fewer copies, or none, in a datacenter.
     fewer_copies_permille,
-    /// If 1, each change of copies gives one datacenter as many as it can hold, and the others one.
-    trades_copies,
     /// If 1, each change of copies moves all of them to one datacenter, and a disaster destroys a whole one.
     gathers_copies,
     /// If 1, each client uses only the nodes of one datacenter.
@@ -217,7 +213,7 @@ options! {
     administration_period_us,
     /// How long an atomic key remembers a write; 0 means the production value.
     retry_window_ms,
-    /// The share of the messages for atomic keys that are lost, in addition to `loss_permille`.
+    /// The share of the messages of Paxos rounds that are lost, in addition to `loss_permille`.
     round_loss_permille,
     /// The share of those messages that are delayed by up to 400 ms.
     round_delay_permille,
@@ -245,6 +241,9 @@ options! {
     usual_key_permille,
     /// If 1, clients do not resolve the siblings of a document, like an `update` without a conflict callback.
     leaves_siblings,
+    /// If not 0, the keys of `--profile atomic` are in a `siblings` (1), `lww` (2) or document (3) keyspace instead,
+    /// and all their writes are checked.
+    checked_policy,
 }
 
 impl Options {
@@ -258,14 +257,9 @@ impl Options {
         if rng.chance(500) {
             options.ancestors = rng.between(1, 8);
         }
-        // The older release has none of these.
-        if options.upgrade != 1 {
-            options.watchers = if rng.chance(200) { rng.between(1, 3) } else { 0 };
-            options.conflict_log = u64::from(rng.chance(200));
-            options.value_files = u64::from(rng.chance(500));
-        } else {
-            options.from_protocol_8 = rng.below(2);
-        }
+        options.watchers = if rng.chance(200) { rng.between(1, 3) } else { 0 };
+        options.conflict_log = u64::from(rng.chance(200));
+        options.value_files = u64::from(rng.chance(500));
         options
     }
 
@@ -357,10 +351,6 @@ impl Options {
         options.condition_permille = some(rng, 250, 50, 900);
         options.session_permille = some(rng, 250, 50, 900);
         options.sorted = some(rng, 400, 1, 1);
-        if options.upgrade != 0 {
-            // Nodes of the older release do not support sort keys.
-            options.sorted = 0;
-        }
         options.page_keys_max = some(rng, 200, 1, 3);
         if options.page_keys_max > 0 && options.keyspaces.count_ones() == 1 && options.ops == ops {
             options.keys = rng.between(3, 8);

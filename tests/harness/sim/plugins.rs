@@ -240,8 +240,7 @@ pub fn ids(value: &Bytes) -> Option<Vec<u64>> {
             (*value == plain(id)).then(|| vec![id])
         }
         1 if (value.len() - 1).is_multiple_of(8) => {
-            let words = value[1..].chunks_exact(8);
-            let ids: Vec<u64> = words.map(|w| w.try_into().map(u64::from_be_bytes).unwrap_or(0)).collect();
+            let ids: Vec<u64> = value[1..].as_chunks().0.iter().copied().map(u64::from_be_bytes).collect();
             ids.windows(2).all(|pair| pair[0] < pair[1]).then_some(ids)
         }
         _ => None,

@@ -111,13 +111,6 @@ impl World {
         self.presence.linked.values().any(|boot_id| *boot_id == 0)
     }
 
-    /// Returns whether `node` is linked to the current boot of `of`. In a server, the connection would have
-    /// ended with the previous boot.
-    pub(super) fn knows_boot(&self, node: usize, of: usize) -> bool {
-        self.machines[of].process.is_some()
-            && self.presence.linked.get(&(node, self.machines[of].id)) == Some(&self.boot_id_of(of))
-    }
-
     /// Reports to a node that it is linked to the process of `peer` with this boot id.
     pub(super) fn report_link_up(&mut self, node: usize, peer: NodeId, boot_id: u64) -> Check {
         self.presence.linked.insert((node, peer), boot_id);

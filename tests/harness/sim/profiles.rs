@@ -60,11 +60,15 @@ pub enum Profile {
     Json,
     /// Lattice writes are stored on both sides of network partitions, and then folded, removed or deleted.
     Lattices,
+    /// Like `Atomic`, for the checked writes of `siblings`, `lww` and document keyspaces.
+    Checked,
+    /// Checked and merged writes share keys, while rounds stop halfway.
+    Mixed,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Profile; 23] = [
+    pub const ALL: [Profile; 25] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -88,6 +92,8 @@ impl Profile {
         Profile::Isolations,
         Profile::Json,
         Profile::Lattices,
+        Profile::Checked,
+        Profile::Mixed,
     ];
 
     /// Returns the profile with this lower-case name.
@@ -116,6 +122,8 @@ impl Profile {
             Profile::Losses => options.tune_for_losses(rng),
             Profile::Administration => options.tune_for_administration(rng),
             Profile::Atomic => options.tune_for_atomic(rng),
+            Profile::Checked => options.tune_for_checked(rng),
+            Profile::Mixed => options.tune_for_mixed(rng),
             Profile::Expiry => options.tune_for_expiry(rng),
             Profile::Feed => options.tune_for_feed(rng),
             Profile::Isolations => {
@@ -282,7 +290,7 @@ impl Options {
     /// Enables membership changes. Each phase takes several gossip periods, so gossip is made fast and
     /// clients slow.
     pub(super) fn tune_for_moves(&mut self, rng: &mut SeededRng) {
-        // Copied disks fork the metadata log, and membership can change only in a finalized cluster.
+        // Copied disks fork the metadata log.
         self.faults &= !(FaultKind::SecondProcess.bit()
             | FaultKind::RolledBackDisk.bit()
             | FaultKind::AnothersDisk.bit());

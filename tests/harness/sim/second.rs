@@ -53,12 +53,10 @@ impl World {
             false => SimFs::new(),
         };
         disk.heal();
-        let older_protocol = self.machines[node].older_protocol;
         let (is_older, datacenter) = (self.machines[node].is_older, self.machines[node].datacenter);
         let machine = &mut self.machines[spare];
         machine.replace_disk(disk, false);
-        (machine.is_older, machine.older_protocol, machine.datacenter) =
-            (is_older, older_protocol, datacenter);
+        (machine.is_older, machine.datacenter) = (is_older, datacenter);
         (machine.name, machine.member, machine.id) = (format!("{name}'"), name, id);
         self.machines[node].displaced = false;
         self.second = Some(Second { of: node, peers: BTreeSet::new() });

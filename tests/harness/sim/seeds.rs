@@ -109,53 +109,36 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     options.tune_for_atomic_mutant();
     options.tune_for_feed_mutant();
     options.tune_for_lattice_mutant();
-    if bug == Bug::Core(Mutant::LostWritesAcknowledged) {
-        // Lattice puts wait for a merge while an earlier batch is being written, and every acknowledgement
-        // counts.
-        (options.keyspaces, options.interval_keyspaces, options.none_keyspaces) = (1 << 4, 0, 0);
-        (options.clients, options.keys, options.think_us_max) = (12, 1, 2_000);
-        (options.disk_full_permille, options.disk_us_max, options.plugin_us_max) = (200, 5_000, 4_000);
-        (options.write_quorum, options.blind_permille) = (options.replicas, 900);
-        (options.faults, options.loss_permille, options.delay_us_max) = (0, 0, options.delay_us_min + 1_000);
-    }
     if bug == Bug::Core(Mutant::RetryKeepsFirstAttempt) {
         // A client must carry the context of its retry to the node that has only the first attempt.
         options.tune_for_isolations(&mut SeededRng::new(options.seed).fork(9));
         (options.keyspaces, options.ancestors, options.keys, options.clients) = (1, 0, 1, 3);
     }
-    let collects = [Mutant::ReapByTime, Mutant::ReapWithoutHintCheck, Mutant::NoGcMarker];
+    if bug == Bug::Core(Mutant::ForgottenRetryApplied) {
+        // A key must be overwritten many times before a write is repeated.
+        (options.keyspaces, options.ancestors, options.keys, options.think_us_max) = (1, 0, 1, 2_000);
+        (options.repeat_permille, options.marks_retries, options.skew_ms_max) = (200, 1, 0);
+    }
+    let collects = [Mutant::ReapWithoutHintCheck, Mutant::NoGcMarker];
     if collects.into_iter().any(|mutant| bug == Bug::Core(mutant)) && options.collect_period_ms == 0 {
         options.collect_period_ms = 20;
     }
-    if let Bug::Core(Mutant::OlderBaseServes | Mutant::LineageIsContext) = bug {
+    if bug == Bug::Core(Mutant::LineageIsContext) {
         options.tune_for_ancestors(&mut SeededRng::new(options.seed).fork(9));
     }
-    if let Bug::Core(
-        Mutant::ResolvesBeforeLog
-        | Mutant::FirstPartFirst
-        | Mutant::LogEntryExpiresEarly
-        | Mutant::LogsOnlyWriteBack
-        | Mutant::UnknownCountIsZero,
-    ) = bug
+    if let Bug::Core(Mutant::ResolvesBeforeLog | Mutant::LogEntryExpiresEarly | Mutant::UnknownCountIsZero) =
+        bug
     {
         options.tune_for_conflicts(&mut SeededRng::new(options.seed).fork(9));
         // Counts become unknown when a write fails, and a restart would excuse a missing entry.
         options.disk_full_permille = if bug == Bug::Core(Mutant::UnknownCountIsZero) { 200 } else { 0 };
         (options.faults, options.loss_permille) = (0, 0);
     }
-    if let Bug::Core(
-        Mutant::WatchNotifiesEarly
-        | Mutant::WatchListsFirst
-        | Mutant::WatchSkipsOwnCopy
-        | Mutant::WatchClearsAfterRead
-        | Mutant::WatchKeepsOldCursor,
-    ) = bug
-    {
+    if let Bug::Core(Mutant::WatchSkipsOwnCopy | Mutant::WatchClearsAfterRead) = bug {
         // `lww` keys are read from disk only, and without tombstone GC only clients write them.
         options.tune_for_watches(&mut SeededRng::new(options.seed).fork(9));
         (options.keyspaces, options.collect_period_ms) = (1 << 3, 0);
-        options.faults =
-            if bug == Bug::Core(Mutant::WatchKeepsOldCursor) { FaultKind::Kill.bit() } else { 0 };
+        options.faults = 0;
         (options.read_quorum, options.write_quorum) = (1, 1);
     }
     if bug == Bug::Core(Mutant::NoGcMarker) {
@@ -163,25 +146,10 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         options.straggler_permille = options.straggler_permille.max(60);
         options.duplicate_permille = options.duplicate_permille.max(200);
     }
-    if bug == Bug::Core(Mutant::RetireAtOnce) {
-        options.tune_for_crashes(&mut SeededRng::new(options.seed).fork(9));
-        // Clients write what they have not read, and delete what they wrote.
-        (options.keyspaces, options.clients, options.blind_permille) = (1 << 4, 3, 500);
-    }
-    if let Bug::Core(
-        Mutant::TieBreakByClock | Mutant::PromiseNotSynced | Mutant::NewDiskVotes | Mutant::BothCreatesSayOk,
-    ) = bug
-    {
+    if let Bug::Core(Mutant::VoteNotSynced | Mutant::BothCreatesSayOk) = bug {
         // Operators' changes often conflict, messages get lost, and disks are replaced.
         (options.operator_period_us, options.loss_permille) = (20_000, 100);
         options.faults |= FaultKind::DiskLoss.bit();
-    }
-    if bug == Bug::Core(Mutant::LostNodeVotes) {
-        // One voter of three is forgotten and comes back: no other member can take its vote.
-        (options.nodes, options.replicas, options.read_quorum, options.write_quorum) = (3, 3, 2, 2);
-        (options.faults, options.upgrade, options.loss_permille) = (FaultKind::LongAbsence.bit(), 0, 100);
-        (options.gossip_period_ms, options.forget_ms) = (25, 300);
-        (options.operator_period_us, options.think_us_max) = (20_000, 100_000);
     }
     if [Mutant::ClockUnchecked, Mutant::BlindBelow].into_iter().any(|mutant| bug == Bug::Core(mutant)) {
         // Many clients write `lww` keys blindly while clocks are skewed.
@@ -214,81 +182,27 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         options.nodes = options.nodes.max(4);
         (options.gossip_period_ms, options.forget_ms) = (25, 0);
     }
-    if bug == Bug::Core(Mutant::ForgetsSeveral) {
-        // Two of five nodes are partitioned for long enough to be forgotten, and no further partition blocks
-        // the majority.
-        (options.faults, options.upgrade, options.think_us_max) = (FaultKind::Partition.bit(), 0, 100_000);
-        (options.nodes, options.replicas, options.read_quorum, options.write_quorum) = (5, 2, 2, 2);
-        (options.gossip_period_ms, options.forget_ms) = (25, 300);
-        (options.fault_period_us, options.fault_us_min, options.fault_us_max) =
-            (500_000, 1_000_000, 1_500_000);
-    }
     if bug == Bug::Core(Mutant::ListsUnfilled) {
         // Scans run constantly, and disks are replaced.
         options.list_period_us = 5_000;
         options.faults |= FaultKind::DiskLoss.bit();
     }
-    if [Mutant::ListSkips, Mutant::RangeDigestOutlivesWrite]
-        .into_iter()
-        .any(|mutant| bug == Bug::Core(mutant))
-    {
+    if bug == Bug::Core(Mutant::ListSkips) {
         // One partition with several pages is scanned constantly, while replicas miss writes.
         (options.keyspaces, options.keys, options.sorted, options.upgrade) = (1, 8, 1, 0);
         (options.page_keys_max, options.list_period_us, options.loss_permille) = (3, 5_000, 100);
     }
-    if let Bug::Core(
-        Mutant::JoinWritesOldSetOnly
-        | Mutant::SwitchBeforePasses
-        | Mutant::PassBeforeJoin
-        | Mutant::CopyCountsAsAck
-        | Mutant::ImportAfterAbort
-        | Mutant::ImportBeneathLoadedKey
-        | Mutant::OldStampCounted
-        | Mutant::SettleBeforeHolders
-        | Mutant::PassFromAnyReplica
-        | Mutant::DropKeepsActor
-        | Mutant::JoinerAnswersReads
-        | Mutant::SettleByGossip
-        | Mutant::DropBeforeProven
-        | Mutant::HintDiesWithLeaver
-        | Mutant::CollectsWhileMoving,
-    ) = bug
+    if let Bug::Core(Mutant::SwitchBeforePasses | Mutant::DropBeforeProven | Mutant::CollectsWhileMoving) =
+        bug
     {
         // Members change all the time, among few replicas that miss writes.
         options.tune_for_moves(&mut SeededRng::new(options.seed).fork(9));
         options.loss_permille = options.loss_permille.max(50);
-        if let Bug::Core(
-            Mutant::PassBeforeJoin
-            | Mutant::CopyCountsAsAck
-            | Mutant::JoinerAnswersReads
-            | Mutant::PassFromAnyReplica,
-        ) = bug
-        {
-            // Strict reads of many keys, with little repair.
-            (options.keyspaces, options.keys, options.sloppy_permille, options.faults) = (1, 6, 1, 0);
-            (options.loss_permille, options.anti_entropy_period_ms) = (200, 2_000);
-        }
-        if bug == Bug::Core(Mutant::DropKeepsActor) {
-            // One copy of each key, so that a former primary soon becomes a fallback replica or holds the key
-            // again. Hint replay is slow.
-            (options.replicas, options.read_quorum, options.write_quorum) = (1, 1, 1);
-            (options.keyspaces, options.sloppy_permille, options.hint_period_ms) = (1, 1_000, 1_000);
-            (options.faults, options.forget_ms) = (FaultKind::FalseLinkDown.bit() | FaultKind::Clog.bit(), 0);
-            options.blind_permille = 800;
-        }
-        if bug == Bug::Core(Mutant::ImportBeneathLoadedKey) {
-            // Many clients write siblings of one key, whose copies get lost or wait long for a disk.
-            (options.keyspaces, options.keys, options.clients, options.blind_permille) = (1, 1, 8, 500);
-            (options.faults, options.fault_period_us) = (FaultKind::SlowDisk.bit(), 50_000);
-            (options.slow_read_permille, options.disk_us_max, options.loss_permille) = (1_000, 200, 200);
-            (options.disk_full_permille, options.forget_ms, options.think_us_max) = (0, 0, 40_000);
-            options.collect_period_ms = 0;
-        }
         if bug == Bug::Core(Mutant::CollectsWhileMoving) {
             options.collect_period_ms = 20;
         }
     }
-    if let Bug::Core(Mutant::HintOutlivesScope | Mutant::ComparesOnlyPrimaries) = bug {
+    if bug == Bug::Core(Mutant::HintOutlivesScope) {
         // Hint replay is slow while members change.
         let rng = &mut SeededRng::new(options.seed).fork(9);
         options.tune_for_scopes(rng);
@@ -300,24 +214,17 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if let Bug::Core(Mutant::ExpiryByClockAlone | Mutant::JoinExpiresEarly) = bug {
         options.tune_for_expiry(&mut SeededRng::new(options.seed).fork(9));
     }
-    if bug == Bug::Core(Mutant::PutRepeatsReset) {
-        (options.keyspaces, options.keys) = (1 << 5, 4);
-    }
     if bug == Bug::Core(Mutant::SessionIgnored) {
         options.session_permille = 900;
     }
-    let unread = [Mutant::ConditionReadOnce, Mutant::ConditionOfOwnCopy];
-    if unread.into_iter().any(|mutant| bug == Bug::Core(mutant)) {
-        // Many clients write one key conditionally.
-        (options.keyspaces, options.condition_permille, options.keys) = (1, 900, 1);
+    if bug == Bug::Core(Mutant::ConditionOfOwnCopy) {
+        // Many clients write one key, and the proposer may lack a merged write.
+        (options.keyspaces, options.condition_permille, options.keys) = (1, 600, 1);
         (options.disk_full_permille, options.blind_permille) = (0, 0);
     }
     if bug == Bug::Core(Mutant::QuarantineStopsOthers) {
         // Lattice keys get unvalidated operands.
         (options.keyspaces, options.plugin_failure_permille) = (1 << 4 | 1 << 5, 300);
-    }
-    if bug == Bug::Core(Mutant::ExciseBeforeRebuild) {
-        options.faults |= FaultKind::BitRot.bit();
     }
     if bug == Bug::PauseUnnoticed {
         options.tune_for_stubs(&mut SeededRng::new(options.seed).fork(9));
@@ -326,11 +233,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         // Pauses must be long compared with the gossip period.
         options.gossip_period_ms = 25;
     }
-    if bug == Bug::Core(Mutant::StrayNotAsked) {
-        // A hint outlasts the primaries' GC markers, which are lost when they restart.
-        (options.hint_period_ms, options.sloppy_permille) = (1_000, 1_000);
-    }
-    if let Bug::Core(Mutant::ReapWithoutHintCheck | Mutant::StrayNotAsked) = bug {
+    if bug == Bug::Core(Mutant::ReapWithoutHintCheck) {
         let faults = [FaultKind::SilentOneWay, FaultKind::Kill, FaultKind::Clog, FaultKind::FalseLinkDown];
         options.faults = faults.into_iter().fold(0, |mask, kind| mask | kind.bit());
         options.nodes = options.nodes.max(4);

@@ -103,6 +103,11 @@ impl World {
             !is_rotten && machine.process.as_ref().is_none_or(|process| !process.node.is_rebuilding())
         };
         self.wait_until(self.repair_us_max(), |world| world.machines.iter().all(is_repaired))?;
+        if !self.machines.iter().all(is_repaired) {
+            // A rebuild ends with a new plan, for which the operator must first replace lost voters (R26).
+            self.recover_log_if_voters_are_lost()?;
+            self.wait_until(self.repair_us_max(), |world| world.machines.iter().all(is_repaired))?;
+        }
         // After a duplicate process, members wait until the stopped one is marked down before they accept the
         // other.
         let is_shared = self.coverage.contains_key("notice NameInUse");

@@ -5,12 +5,14 @@ use super::trace::hash_bytes;
 use super::world::World;
 use crate::exemptions::Exemption;
 use crate::history::KeyIndex;
+use crate::properties::c58_checked_writes::is_checked;
 use crate::properties::{self, Check, c4_no_resurrection, c21_one_owner, c24_scope, c32_moves, violated};
 use bytes::Bytes;
 use merganser_core::base::id::{Dot, KeyspaceId};
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{DotSet, KeyState, codec};
+use merganser_core::model::version::{CheckedDots, DotSet, KeyState, codec};
 use merganser_core::protocol::event::{Record, WriteOp};
+use merganser_core::protocol::message::atomic::{AtomicMessage, Phase};
 use merganser_core::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
 use merganser_core::protocol::message::{Message, ReadAnswer};
 use merganser_core::services::anti_entropy::Exchange;
@@ -233,6 +235,13 @@ impl World {
             | Message::Hint { keyspace, key, record, .. } => {
                 self.check_named(node, *keyspace, key, Some(record))
             }
+            Message::Atomic(
+                _,
+                AtomicMessage::Request { keyspace, key, phase: Phase::Accept(record), .. },
+            ) => match self.key_of_name.get(&(*keyspace, key.clone())).copied() {
+                Some(key) => self.check_proposal(node, key, record),
+                None => Ok(()),
+            },
             Message::Read { op, keyspace, key, .. } => {
                 self.reads.insert((node, *op), (*keyspace, key.clone()));
                 Ok(())
@@ -345,7 +354,11 @@ impl World {
         if let Some(ended) = self.moves.ended.get(&key) {
             c32_moves::on_state(&self.history, key, &state, ended)?;
         }
-        self.check_stamp(node, key, &state)?;
+        self.check_checked_writes(key, &state)?;
+        // The timestamp of a checked write was checked when it was proposed.
+        if !state.live_dots().iter().any(|dot| is_checked(&self.history.keys[key].storage_key, *dot)) {
+            self.check_stamp(node, key, &state)?;
+        }
         self.check_owner(node, key, &state)?;
         self.note_unreceived_edits(node, key, &state);
         let name = &self.machines[node].name;
@@ -357,6 +370,41 @@ impl World {
             self.check_documents(node, key, &state)
         } else {
             self.check_lineages(key, &state)
+        }
+    }
+
+    /// Checks C58, and records when the dots of an open proposal were issued.
+    fn check_checked_writes(&mut self, key: KeyIndex, state: &KeyState) -> Check {
+        let storage_key = self.history.keys[key].storage_key.clone();
+        if let Some(proposal) = state.open_proposal() {
+            let dot = CheckedDots::of(&storage_key).dot(state.ballots().1);
+            self.history.issued(dot, self.now_us);
+            if self.history.proposed.insert(dot)
+                && let Ok(KeyState::Causal(siblings)) = codec::proposal_in(proposal)
+            {
+                self.descents.on_proposed(&siblings);
+            }
+        }
+        if self.atomic.is_void {
+            return Ok(());
+        }
+        self.history.chains.on_state(&storage_key, state, self.latest_clock)
+    }
+
+    /// Checks a proposal when its proposer first sends it.
+    fn check_proposal(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
+        let Ok(state) = codec::state(record) else {
+            return violated("C9", format!("an undecodable proposal for key {key}"));
+        };
+        let dot = CheckedDots::of(&self.history.keys[key].storage_key).dot(state.ballots().1);
+        let is_new = !self.history.proposed.contains(&dot);
+        self.check_checked_writes(key, &state)?;
+        match state.open_proposal().map(codec::proposal_in) {
+            Some(Ok(proposal)) if is_new && proposal.live_dots() == [dot] => {
+                self.check_stamp(node, key, &proposal)
+            }
+            Some(Ok(_)) => Ok(()),
+            other => violated("C9", format!("the proposal for key {key} is {other:?}")),
         }
     }
 

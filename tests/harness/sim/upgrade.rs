@@ -15,7 +15,7 @@ use super::rng::SeededRng;
 use super::world::{Due, SECRET, World};
 use crate::properties::Check;
 use merganser_core::base::id::{ClientTicket, NodeId};
-use merganser_core::model::catalog::{Catalog, ClusterSettings, ContextKey, Protocol, Revision};
+use merganser_core::model::catalog::{Catalog, ClusterSettings, ContextKey, Revision};
 use merganser_core::model::version::{Stamp, TokenSigner};
 use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
 use merganser_core::protocol::event::Event;
@@ -53,18 +53,14 @@ impl Upgrade {
 
 /// Sets up the releases or the signing key with which the cluster starts.
 pub(super) fn begins_with(options: &Options, catalog: &mut Catalog, machines: &mut Machines) {
-    let mut protocol = Protocol::NEWEST;
-    if options.upgrade == 1 {
-        protocol = if options.from_protocol_8 == 1 { Protocol::V8 } else { Protocol::OLDEST };
-        for node in 0..machines.len() {
-            (machines[node].is_older, machines[node].older_protocol) = (true, protocol);
-        }
+    let is_older = options.upgrade == 1;
+    for node in 0..machines.len() {
+        machines[node].is_older = is_older;
     }
-    if protocol > Protocol::OLDEST {
-        let revision = Revision { counter: 1, stamp: Stamp::default(), node: NodeId(1) };
-        let context_keys = vec![ContextKey { id: 1, secret: [1; 32] }];
-        catalog.cluster_settings = Some(ClusterSettings { revision, protocol, context_keys });
-    }
+    let revision = Revision { counter: 1, stamp: Stamp::default(), node: NodeId(1) };
+    let context_keys = vec![ContextKey { id: 1, secret: [1; 32] }];
+    let protocol = machines[0].protocol();
+    catalog.cluster_settings = Some(ClusterSettings { revision, protocol, context_keys });
 }
 
 impl World {

@@ -52,7 +52,12 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         "values" => Policy::Resolver(Plugin::Values.reference()),
         "documents" => Policy::Resolver(options.document_plugin().reference()),
         "lww" => Policy::Lww,
-        ATOMIC_NAME => Policy::Atomic,
+        ATOMIC_NAME => match options.checked_policy {
+            0 => Policy::Atomic,
+            1 => Policy::Siblings,
+            2 => Policy::Lww,
+            _ => Policy::Resolver(Plugin::Documents.reference()),
+        },
         "set" | "resets" => Policy::Lattice(Plugin::Set.reference()),
         "counter" => Policy::Lattice(Plugin::Counter.reference()),
         "tags" => Policy::Lattice(Plugin::OrSet.reference()),
@@ -70,8 +75,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
         _ if options.none_keyspaces >> bit & 1 == 1 => Durability::None,
         _ => Durability::Sync,
     };
-    // The older release has no ancestors.
-    if settings.policy.kind() == Kind::Causal && options.upgrade != 1 {
+    if settings.policy.kind() == Kind::Causal {
         settings.ancestors = options.ancestors as u32;
         settings.conflict_log_ms = (options.conflict_log != 0).then_some(CONFLICT_LOG_MS);
     }
@@ -81,7 +85,7 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
     match name {
         "views" => settings.delete_semantics = DeleteSemantics::PluginDecides,
         "documents" => settings.merge_at_write = true,
-        ATOMIC_NAME => settings.sloppy = false,
+        ATOMIC_NAME => (settings.sloppy, settings.merge_at_write) = (false, options.checks_documents()),
         "resets" => settings.delete_semantics = DeleteSemantics::DeleteWins,
         _ => {}
     }

@@ -39,9 +39,9 @@ use crate::properties::c35_conflict_log::Log;
 use crate::properties::c44_one_crossing::Crossings;
 use crate::properties::{Check, Violation, c14_progress, violated};
 use bytes::Bytes;
-use merganser_core::base::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
+use merganser_core::base::id::{ClientTicket, DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
 use merganser_core::base::ring::{RingNode, TokenFunction};
-use merganser_core::model::catalog::{ContextKey, Protocol};
+use merganser_core::model::catalog::ContextKey;
 use merganser_core::model::chunk::DiskUse;
 use merganser_core::model::config::{Config, Member};
 use merganser_core::model::layout::{Layout, Metadata};
@@ -199,6 +199,8 @@ pub(super) struct World {
     pub(super) key_of_name: HashMap<(KeyspaceId, Bytes), KeyIndex>,
     /// The context of the state that a node last wrote for a key, in its current boot.
     pub(super) last_seen: HashMap<(usize, KeyIndex), DotSet>,
+    /// The tickets of the writes that have a time to live.
+    pub(super) ttl_tickets: HashSet<ClientTicket>,
     /// Keys that a machine has received in a chunk and has not written since.
     pub(super) ingested: HashSet<(usize, KeyIndex)>,
     /// The dots that each boot of a node has retired from a key's context.
@@ -230,13 +232,7 @@ impl World {
         }
         let members: Vec<Member> = machines.inside().map(|machine| member(&options, machine, 1.0)).collect();
         let mut layout = Layout::first(&members, TokenFunction::Nested);
-        // A cluster on the older release has not chosen its first decree yet, so it lists no disks.
-        layout.disks.extend(
-            machines
-                .inside()
-                .filter(|it| it.protocol() > Protocol::OLDEST)
-                .map(|it| (it.id, DiskId(it.id.0))),
-        );
+        layout.disks.extend(machines.inside().map(|it| (it.id, DiskId(it.id.0))));
         let first = Metadata::first(layout, catalog);
         let key_of_storage = keys.iter().enumerate().map(|(i, key)| (key.storage_key.clone(), i)).collect();
         let key_of_name =
@@ -292,6 +288,7 @@ impl World {
             key_of_storage,
             key_of_name,
             last_seen: HashMap::new(),
+            ttl_tickets: HashSet::new(),
             ingested: HashSet::new(),
             retired_by: BTreeMap::new(),
             first_round_us: BTreeMap::new(),
@@ -499,10 +496,10 @@ impl World {
         }
         let mut config = Config::new(machine.id, members, SECRET.to_vec());
         config.invited_at = machine.invited_at;
-        // The older release cannot read the entry of a three-way plugin.
         let is_used = |plugin: &Plugin| {
             !plugin.is_three_way()
-                || (self.options.keyspaces & DOCUMENTS != 0 && *plugin == self.options.document_plugin())
+                || ((self.options.keyspaces & DOCUMENTS != 0 || self.options.checks_documents())
+                    && *plugin == self.options.document_plugin())
         };
         config.built_in = Plugin::ALL.into_iter().filter(is_used).map(Plugin::entry).collect();
         config.timeout_ms = 1_000;

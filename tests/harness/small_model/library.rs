@@ -87,6 +87,7 @@ fn version(bit: u8, delete: bool) -> Version {
         expires_at: None,
         request: None,
         receipt: None,
+        created: Default::default(),
         ancestry: None,
     }
 }

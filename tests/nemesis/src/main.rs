@@ -28,7 +28,7 @@ mod settle;
 
 use clap::{CommandFactory as _, Parser as _, error::ErrorKind};
 use options::{Load, Options};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.into()),
     };
-    let seed = options.seed.unwrap_or_else(|| StdRng::from_os_rng().random());
+    let seed = options.seed.unwrap_or_else(|| rand::make_rng::<StdRng>().random());
     let report = match runtime.block_on(run::run(&options, seed)) {
         Ok(report) => report,
         Err(error) => return failed(&error),

@@ -20,7 +20,6 @@ pub fn open(dir: &Path, is_leveled: bool) -> Result<Db> {
         background_bytes_per_s: u64::MAX,
         bottom_zstd_level: Options::default().block_zstd_level,
         ballast_bytes: 0,
-        value_files: true,
         ..Options::default()
     };
     let (db, _) = Db::open(Arc::new(OsFs), dir, options, Arc::new(NewestWins), Arc::new(NoSink))?;

@@ -480,8 +480,8 @@ fn read_lines() -> mpsc::Receiver<String> {
         for line in std::io::stdin().lock().split(b'\n') {
             let Ok(line) = line else { return };
             // A line that is not text is reported as an unknown command, and the console continues.
-            let line =
-                merganser_text::decode(&line).unwrap_or_else(|_| char::REPLACEMENT_CHARACTER.to_string());
+            let line = merganser_server::text::decode(line.trim_ascii_end())
+                .unwrap_or_else(|_| char::REPLACEMENT_CHARACTER.to_string());
             if send.blocking_send(line).is_err() {
                 return;
             }

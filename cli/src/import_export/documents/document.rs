@@ -13,7 +13,7 @@ use std::borrow::Cow;
 /// Returns the value as JSON without white space between its tokens, with the keys that the options name.
 pub(super) fn new(key: &[u8], value: &[u8], args: &DocumentArgs) -> Result<String> {
     let value = std::str::from_utf8(value).map_err(|_| not_json("it is not UTF-8 text"))?;
-    let value = value.trim_start_matches(merganser_text::MARK);
+    let value = value.trim_start_matches(merganser_server::text::MARK);
     let text = json::compact(value.as_bytes(), Some(1)).map_err(|error| not_json(&error.to_string()))?;
     with_keys(text, key, [args.key_field.as_deref(), args.sort_key_field.as_deref()])
 }

@@ -116,10 +116,11 @@ fn keys_are_added_unless_one_field_holds_them_all() {
         table_with(documents, fields.missing(), &args).0.replace("\r\n", " ")
     };
     let sorted = merganser_client::key("ada", "007").unwrap();
-    assert_eq!(
-        table(&[(&sorted, r#"{"id":"ada","n":7}"#), (b"bob", r#"{"id":"bob"}"#)], false),
-        "id,n ada,7 bob, "
-    );
+    let (ada, bob) = ((&sorted[..], r#"{"id":"ada","n":7}"#), (&b"bob"[..], r#"{"id":"bob","n":9}"#));
+    assert_eq!(table(&[ada], false), "id,n ada,7 ");
+    assert_eq!(table(&[ada, bob], false), "_sort_key,id,n 007,ada,7 ,bob,9 ");
+    assert_eq!(table(&[bob, ada], false), "_sort_key,id,n ,bob,9 007,ada,7 ");
+    assert_eq!(table(&[(b"\xff", "7")], false), "_key,_key_hex,value ,ff,7 ");
     assert!(table(&[(b"ada", r#"{"by":{"id":"ada"}}"#)], false).starts_with("by "));
     assert_eq!(table(&[(&sorted, r#"{"id":"ada","n":70}"#)], false), "_sort_key,id,n 007,ada,70 ");
     let by_chance: [(&[u8], &str); 2] = [(b"1", r#"{"a":1,"b":5}"#), (b"2", r#"{"a":5,"b":2}"#)];

@@ -7,7 +7,8 @@ const NUMBER_MARKS: &str = ".,%$€£¥ \u{a0}\u{202f}";
 
 pub(super) fn could_run(cell: &str) -> bool {
     // A spreadsheet may drop these characters before it looks at the cell.
-    let cell = cell.trim_matches(|c: char| c.is_whitespace() || c.is_control() || c == merganser_text::MARK);
+    let cell =
+        cell.trim_matches(|c: char| c.is_whitespace() || c.is_control() || c == merganser_server::text::MARK);
     let Some(rest) = cell.strip_prefix(STARTS) else { return false };
     if cell.starts_with(['+', '-']) {
         // Placeholders such as `-`, `--` and `+/-` have no operand.

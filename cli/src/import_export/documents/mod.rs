@@ -9,6 +9,7 @@ mod keys;
 mod table;
 
 pub(super) use args::DocumentArgs;
+pub(super) use keys::NAMES as KEY_NAMES;
 
 use super::{
     ExportArgs, connect_with_retries,

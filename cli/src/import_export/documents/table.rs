@@ -52,7 +52,7 @@ impl Table {
         Ok(Table {
             columns: HashMap::new(),
             header_bytes: 0,
-            key_names: Default::default(),
+            key_names: keys::NAMES.map(|name| BTreeSet::from([name.to_owned()])),
             rows: BufWriter::new(file),
             directory,
         })
@@ -118,7 +118,7 @@ impl Table {
             return Ok(0);
         }
         if !args.no_bom {
-            target.write_bytes(merganser_text::MARK.to_string().as_bytes())?;
+            target.write_bytes(merganser_server::text::MARK.to_string().as_bytes())?;
         }
         let needed = self.key_names.iter().zip(missing).filter(|(_, missing)| missing.is_some());
         let added = Vec::from_iter(needed.flat_map(|(names, _)| names));
@@ -161,7 +161,9 @@ fn write_row(target: &mut Target, row: Row, width: usize, args: &DocumentArgs) -
         }
         // The `csv` crate quotes only for its own delimiter. A spreadsheet may split at all three, and would find
         // a formula in `a;=1+1`.
-        if text.contains([',', ';', '\t', '"', '\r', '\n']) || text.starts_with([' ', merganser_text::MARK]) {
+        if text.contains([',', ';', '\t', '"', '\r', '\n'])
+            || text.starts_with([' ', merganser_server::text::MARK])
+        {
             text = format!("\"{}\"", text.replace('"', "\"\""));
         }
         cells[index] = text;

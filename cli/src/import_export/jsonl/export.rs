@@ -79,24 +79,16 @@ async fn record(
     if shown.state() != State::Found {
         return Ok(None);
     }
-    let (mut versions, mut resolved) = (versions_of(shown)?, None);
+    let (mut versions, mut resolved) = (Version::all_of(shown)?, None);
     if matches!(shown.resolution(), Resolution::Resolved { .. }) && !is_lattice(&settings.policy) {
         let stored = keys.get_siblings(shown.key()).await?;
         // If the contexts differ, the key has changed since the scan, and the resolution belongs to other
         // siblings.
         if stored.context() == shown.context() {
             resolved = versions.pop();
-            versions = versions_of(&stored)?;
+            versions = Version::all_of(&stored)?;
             versions.retain(|version| version.value.is_some() || keeps_deletes(settings));
         }
     }
     Ok(Some(Record { key: shown.key().to_vec().into(), versions, resolved }))
-}
-
-fn versions_of(entry: &Entry) -> Result<Vec<Version>, Failure> {
-    Version::all_of(entry).ok_or_else(|| {
-        let what = "a node runs an earlier release that does not report expiry times, so the export would lose \
-            them";
-        Failure::new("node_too_old", what, "upgrade all nodes first, or export to a directory")
-    })
 }

@@ -1,6 +1,9 @@
 //! The lines of a JSON Lines export, and their encoding.
 
-use crate::json_fields::{decode, decode_key, encode, invalid, invalid_json};
+use crate::{
+    failure::Failure,
+    json_fields::{decode, decode_key, encode, invalid, invalid_json},
+};
 use bytes::Bytes;
 use merganser_client::{Entry, Error, Expiry, Sibling, key_parts};
 use merganser_core::base::limits::RECORD_BYTES_MAX;
@@ -103,18 +106,20 @@ struct VersionJson {
 }
 
 impl Version {
-    /// Returns the siblings of an entry, oldest first, or `None` if the node does not report expiry times.
-    pub(crate) fn all_of(entry: &Entry) -> Option<Vec<Version>> {
+    /// Returns the siblings of an entry, oldest first.
+    pub(crate) fn all_of(entry: &Entry) -> Result<Vec<Version>, Failure> {
         let mut siblings: Vec<(&Sibling, &Expiry)> = entry.siblings().iter().zip(entry.expiries()).collect();
         siblings.sort_by_key(|(sibling, _)| (sibling.stamp.millis, sibling.stamp.logical));
         let version = |(sibling, expiry): (&Sibling, &Expiry)| {
             let expires_at_ms = match expiry {
                 Expiry::Never => None,
                 Expiry::AtMs(at_ms) => Some(*at_ms),
-                Expiry::Unknown => return None,
+                Expiry::Unknown => {
+                    return Err(Failure::new("server", "the reply lacks the time of expiry", ""));
+                }
             };
             let (value, content_type) = (sibling.value().cloned(), sibling.content_type.clone());
-            Some(Version { value, content_type, expires_at_ms })
+            Ok(Version { value, content_type, expires_at_ms })
         };
         siblings.into_iter().map(version).collect()
     }

@@ -10,20 +10,21 @@ use crate::{
     import_export::{
         ImportArgs, connect_with_retries,
         load::{Load, Place, Reader, Sink},
-        source::{self, Source},
+        source,
     },
     json_fields::invalid,
+    lines::{self, lines},
     output::Output,
 };
 use anyhow::{Context as _, Result};
 use merganser_client::Error;
-use merganser_text::Lines;
+use std::io;
 
 pub(in crate::import_export) async fn run(args: ImportArgs, global: &Global, output: Output) -> Result<Exit> {
     let (source, bar) = source::open(&args.dir, output)?;
-    let mut lines = Lines::new(source, LINE_BYTES_MAX);
-    let header =
-        header(lines.next().transpose().with_context(|| format!("failed to read {}", args.dir.display()))?)?;
+    let unreadable = || format!("failed to read {}", args.dir.display());
+    let mut first = lines(source, LINE_BYTES_MAX).with_context(unreadable)?;
+    let header = header(first.next().transpose().with_context(unreadable)?)?;
     let client = connect_with_retries(global).await?;
     let settings = match client.admin().keyspace(&args.keyspace).await {
         Err(error @ (Error::UnknownKeyspace { .. } | Error::NotFound { .. }))
@@ -38,15 +39,15 @@ pub(in crate::import_export) async fn run(args: ImportArgs, global: &Global, out
     check_policies(&header.policy, &settings.policy)?;
     let (path, progress) = (args.dir.clone(), bar.clone());
     let again: Reader = Box::new(move |sink| {
-        let mut lines = Lines::new(source::open_with(&path, &progress)?, LINE_BYTES_MAX);
+        let mut lines = lines(source::open_with(&path, &progress)?, LINE_BYTES_MAX)?;
         self::header(lines.next().transpose()?)?;
         read(lines, sink)
     });
     let again = source::can_be_read_twice(&args.dir).then_some(again);
-    Load::new(&args, &client, settings).run(Box::new(|sink| read(lines, sink)), again, bar, output).await
+    Load::new(&args, &client, settings).run(Box::new(|sink| read(first, sink)), again, bar, output).await
 }
 
-fn read(lines: Lines<Source>, sink: &mut Sink) -> Result<()> {
+fn read(lines: impl Iterator<Item = io::Result<lines::Line>>, sink: &mut Sink) -> Result<()> {
     let (mut keys, mut end) = (0, None);
     for line in lines {
         let line = line.context("failed to read the rest of the input")?;
@@ -67,7 +68,7 @@ fn read(lines: Lines<Source>, sink: &mut Sink) -> Result<()> {
     }
 }
 
-fn header(first: Option<merganser_text::Line>) -> Result<Header, Failure> {
+fn header(first: Option<lines::Line>) -> Result<Header, Failure> {
     let refuse = |why: String| {
         let hint = "for CSV or JSON, name the field that holds the key with --key FIELD; for another system's export, add \
                     --format dynamodb, mongodb, couchdb, etcd or consul";
@@ -116,7 +117,7 @@ mod tests {
 
     #[test]
     fn only_a_header_of_this_format_is_accepted() {
-        let header = |bytes: &[u8]| header(merganser_text::Lines::new(bytes, 100).next().map(Result::unwrap));
+        let header = |bytes: &[u8]| header(lines(bytes, 100).unwrap().next().map(Result::unwrap));
         assert_eq!(
             header(b"\xef\xbb\xbf{\"merganser_export\":1,\"policy\":\"lww\"}\r\n").unwrap().policy,
             "lww"

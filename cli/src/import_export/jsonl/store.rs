@@ -142,27 +142,17 @@ impl Store {
     }
 
     fn compare(&self, Task { record, replaces_earlier, .. }: &Task, entry: &Entry) -> Result<Step> {
-        let held = Version::all_of(entry).map(|held| visible(held, &self.settings));
+        let held = visible(Version::all_of(entry)?, &self.settings);
         let tolerance_ms =
             self.sets_expiry.then_some(if *replaces_earlier { 0 } else { EXPIRY_TOLERANCE_MS });
-        let is_held =
-            |versions: &[Version]| held.as_ref().is_some_and(|held| are_same(held, versions, tolerance_ms));
+        let is_held = |versions: &[Version]| are_same(&held, versions, tolerance_ms);
         // The keyspace may have stored its resolution of the siblings since an earlier import.
         if is_held(&record.versions) || (record.resolved.is_some() && is_held(record.resolved.as_slice())) {
             return Ok(Step::Done(Outcome::Unchanged));
         }
-        let is_absent = match &held {
-            Some(held) => held.is_empty(),
-            None => entry.siblings().iter().all(|sibling| sibling.value().is_none()),
-        };
+        let is_absent = held.is_empty();
         if !is_absent && !self.overwrite && !replaces_earlier {
-            return match held {
-                Some(_) => Ok(Step::Done(Outcome::Differs)),
-                None => Err(key_exists(
-                    "the key holds a value, and a node that runs an earlier release cannot report \
-                     whether it is the same",
-                )),
-            };
+            return Ok(Step::Done(Outcome::Differs));
         }
         Ok(self.write_step(
             record,
@@ -229,7 +219,11 @@ impl Store {
             } else if let Some(any_value) = any_value {
                 // A delete needs its own version to supersede, or it would supersede the siblings.
                 let covered = self.put(key, any_value, context).await?;
-                confirmed(self.keys.delete(key, &covered.context).await).await?;
+                match confirmed(self.keys.delete(key, &covered.context).await).await {
+                    // A document has merged the values, which outlast a concurrent delete anyway.
+                    Ok(_) | Err(Error::Changed { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
             }
         }
         Ok(())
@@ -301,15 +295,12 @@ impl Version {
 
 /// Returns the error for [`Outcome::Differs`].
 pub(crate) fn differs() -> anyhow::Error {
-    key_exists("the key holds a different value, expiry or content type, which was kept")
+    let what = "the key holds a different value, expiry or content type, which was kept";
+    Failure::new("key_exists", what, "replace such keys with --overwrite").into()
 }
 
 pub(crate) fn holds_one_value(settings: &KeyspaceSettings) -> bool {
     matches!(settings.policy.as_str(), "lww" | "atomic")
-}
-
-fn key_exists(what: &str) -> anyhow::Error {
-    Failure::new("key_exists", what, "replace such keys with --overwrite").into()
 }
 
 /// Returns the versions to write: all of them, or their resolution if the keyspace cannot hold them as

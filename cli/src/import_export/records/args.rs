@@ -44,8 +44,8 @@ pub(crate) struct RecordArgs {
     /// JSON: the files are the pages of one listing, in their order [default: each must be complete by itself].
     #[arg(long)]
     pub(super) pages: bool,
-    /// The character encoding, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16].
-    #[arg(long, value_name = "NAME", value_parser = super::text::encoding)]
+    /// The character encoding, such as windows-1252 or shift_jis [default: UTF-8, or what a byte order mark says].
+    #[arg(long, value_name = "NAME", value_parser = super::start::encoding)]
     pub(super) encoding: Option<&'static Encoding>,
     /// JSON: the records are the elements of this array, in an object such as {"data":[…]}. `a.b` is the array `b`
     /// within `a`.

@@ -1,6 +1,6 @@
 //! Takes JSON text apart without converting it, so that numbers, escapes and the order of fields stay as written.
 
-use super::{bad_record, quoted, text::utf8};
+use super::{bad_record, quoted, start::utf8};
 use anyhow::Result;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde::de::IgnoredAny;

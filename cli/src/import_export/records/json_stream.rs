@@ -13,8 +13,10 @@
 //! record begins, so such an error ends the input.
 
 use super::{
-    RECORD_BYTES_MAX, bad_input, bad_record, json, quoted,
-    text::{BUFFER_BYTES, LineCounter, MARK},
+    RECORD_BYTES_MAX, bad_input, bad_record, json,
+    line_counter::LineCounter,
+    quoted,
+    start::{BUFFER_BYTES, MARK},
 };
 use crate::import_export::{load::Place, source::Source};
 use anyhow::{Context as _, Result};

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     failure::Failure,
     import_export::{
+        documents::KEY_NAMES,
         jsonl::{Record, Version},
         load::Severity::{self, Info},
         refuse_flags,
@@ -21,6 +22,8 @@ use merganser_client::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use std::sync::Arc;
 
 const JSON: &str = "application/json";
+/// The field in which `export` writes sort keys. It is empty for a key that has none.
+pub(super) const EXPORTED_SORT_KEY: &str = KEY_NAMES[1];
 
 /// Adds a message about the current record to the summary.
 pub(super) type Note<'a> = &'a mut dyn FnMut(Severity, &str);
@@ -59,7 +62,7 @@ impl Mapping {
     pub(super) fn parse(&self, document: &Object, binary: &[&str], note: Note) -> Result<Record> {
         let args = &self.args;
         let name = args.key.as_deref().unwrap_or_default();
-        let field = required(document, name)?;
+        let field = key_field(document, name)?;
         let (written, _) = key_part(field, name, binary, args, note)?;
         let key = spelling::of(field, written, false, args)?;
         let sort = self.sort_key(document, binary, note)?;
@@ -84,7 +87,10 @@ impl Mapping {
     fn sort_key(&self, document: &Object, binary: &[&str], note: Note) -> Result<Vec<u8>> {
         let args = &self.args;
         let Some(name) = &args.sort_key else { return Ok(Vec::new()) };
-        let field = required(document, name)?;
+        let field = key_field(document, name)?;
+        if name == EXPORTED_SORT_KEY && field == r#""""# {
+            return Ok(Vec::new());
+        }
         let (written, is_number) = key_part(field, name, binary, args, note)?;
         let sort = spelling::of(field, written, args.pad_sort_key.is_some(), args)?;
         if let Some(digits) = args.pad_sort_key {
@@ -123,6 +129,25 @@ impl Mapping {
         }
         Ok(Record { key: merganser_client::key(partition, sort)?, versions: vec![version], resolved: None })
     }
+}
+
+fn key_field<'a>(document: &Object<'a>, name: &str) -> Result<&'a str> {
+    match required(document, name) {
+        Err(_) if document.has(&format!("{name}_hex")) => Err(binary_key(name)),
+        field => field,
+    }
+}
+
+/// Returns the error for a key or sort key that `export` has written in hexadecimal.
+pub(super) fn binary_key(name: &str) -> anyhow::Error {
+    bad_record(
+        format!(
+            "the record has {} instead of {}, as `export` writes a binary key",
+            quoted(&format!("{name}_hex")),
+            quoted(name)
+        ),
+        "to copy binary keys, export to FILE.jsonl, and import that without --key",
+    )
 }
 
 fn required<'a>(document: &Object<'a>, name: &str) -> Result<&'a str> {

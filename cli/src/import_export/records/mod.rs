@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!                    ┌─▶ table ─────────────────┐
-//!   source ─▶ text ──┤                          ├─▶ a JSON object ─▶ mapping ─▶ key, value and expiry
+//!   source ─▶ start ─┤                          ├─▶ a JSON object ─▶ mapping ─▶ key, value and expiry
 //!                    └─▶ json_stream ─▶ systems ┘
 //! ```
 //!
@@ -16,10 +16,12 @@ mod expiry;
 mod files;
 pub(super) mod json;
 mod json_stream;
+mod line_counter;
 mod mapping;
 mod pages;
 mod sort_order;
 mod spelling;
+mod start;
 mod systems;
 mod table;
 mod table_above;
@@ -30,7 +32,6 @@ mod table_rows;
 mod table_sample;
 #[cfg(test)]
 mod table_test;
-mod text;
 
 pub(super) use args::RecordArgs;
 
@@ -93,7 +94,7 @@ impl Input {
     fn open(source: Source, path: &Path, mapping: Mapping) -> Result<Input> {
         let args = &mapping.args;
         let (text, first) =
-            text::decode(source, args.encoding).with_context(|| files::Unreadable(path.to_owned()))?;
+            start::open(source, args.encoding).with_context(|| files::Unreadable(path.to_owned()))?;
         let format = args.format.unwrap_or_else(|| guess_format(path, first));
         if matches!(format, Format::Csv | Format::Tsv) {
             refuse_flags(&[("--array", args.array.is_some())], "is for JSON, not for CSV")?;

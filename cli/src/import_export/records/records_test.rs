@@ -89,7 +89,8 @@ fn tables_as_people_save_them() {
     }
     check(plain, "--key ID", &[tea, milk]);
     check(utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes), "--key id", &[tea, milk]);
-    check(utf16(plain, u16::to_be_bytes), "--key id", &[tea, milk]);
+    check(utf16(plain, u16::to_be_bytes), "--key id --encoding utf-16be", &[tea, milk]);
+    check(utf16(plain, u16::to_le_bytes), "--key id", &["stopped: failed to read -: it has NUL bytes…"]);
     check(b"id,name\n007,Th\xe9", "--key id --encoding windows-1252", &[tea]);
     for title in ["Stock,\n,\n", "ID\n", "sep=,\n", "\"an open quote\n"] {
         check(format!("{title}{plain}"), "--key id", &[tea, milk, "note: line 1: a line above…"]);
@@ -169,7 +170,7 @@ fn json_in_every_layout() {
         format!("[{one}][]\n[{two}]"),
     ] {
         check(&text, "--key id", &records);
-        check(utf16(&text, u16::to_le_bytes), "--key id", &records);
+        check(utf16(&format!("\u{feff}{text}"), u16::to_le_bytes), "--key id", &records);
     }
     check(
         format!(r#"{{"x":[0],"no data":[0], "data" : [{one},{two}],"n":2}}"#),
@@ -221,9 +222,9 @@ fn bad_json_fails_alone_or_stops() {
         "--key id",
         &[first, "stopped: line 2: a string has no closing quote"],
     );
-    let mut broken = utf16("{\"id\":1}\n", u16::to_le_bytes);
+    let mut broken = utf16("\u{feff}{\"id\":1}\n", u16::to_le_bytes);
     broken.extend(b"\x00\xd8\n\0");
-    check(broken, "--key id", &[first, "stopped: failed to read line 2: the text is not valid UTF-16LE"]);
+    check(broken, "--key id", &[first, "stopped: failed to read line 2: the text is not valid UTF-16LE…"]);
 }
 
 #[test]

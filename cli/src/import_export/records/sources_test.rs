@@ -99,6 +99,33 @@ fn couchdb_revisions() {
 }
 
 #[test]
+fn couchdb_tombstones_in_any_order() {
+    let flags = "--format couchdb --value _rev";
+    let live = |revision: &str| format!(r#"{{"_id":"n","_rev":"{revision}"}}"#);
+    let tombstone = |ids: &str| {
+        format!(r#"{{"_id":"n","_rev":"3-cc","_deleted":true,"_revisions":{{"start":3,"ids":[{ids}]}}}}"#)
+    };
+    let (skipped, doubt) = ("note: line 1: a deleted…", "warning: line 1: a later revision…");
+    let whole = tombstone(r#""cc","bb","aa""#);
+    check(whole.clone() + &live("2-bb") + &live("1-aa"), flags, &[skipped]);
+    // Another branch, a document that was created again, and another document are all alive.
+    check(whole.clone() + &live("2-bb") + &live("2-ab"), flags, &["n = 2-ab", skipped]);
+    check(whole.clone() + &live("4-dd"), flags, &["n = 4-dd", skipped]);
+    check(whole + r#"{"_id":"m","_rev":"2-bb"}"#, flags, &["m = 2-bb", skipped]);
+    for unclear in [
+        &tombstone(r#""cc","bb""#),
+        r#"{"_id":"n","_rev":"3-cc","_deleted":true}"#,
+        r#"{"_id":"n","_deleted":true}"#,
+        r#"{"id":"n","value":{"rev":"3-cc","deleted":true},"doc":null}"#,
+    ] {
+        for document in [&live("1-aa"), r#"{"_id":"n","_rev":"none"}"#] {
+            check(format!("{unclear}{document}"), flags, &["n = …", skipped, doubt]);
+            check(format!("{document}{unclear}"), flags, &["n = …", doubt]);
+        }
+    }
+}
+
+#[test]
 fn mongodb_expiry() {
     let flags = "--format mongodb --value _id --expires-after 1s --expires at";
     let document = |at: &str| format!(r#"{{"_id":"a","at":{at}}}"#);
@@ -198,8 +225,8 @@ fn each_file_has_its_header() {
     assert!(read(&paths, "--key-by-line").unwrap_err().to_string().contains("the same keys"));
     fs::write(&paths[2], "[").unwrap();
     assert!(read(&paths, "--key id").unwrap_err().to_string().ends_with("c.json"));
-    fs::write(&paths[0], "é,id").unwrap();
-    let error = read(&paths, "--key id --encoding latin-1").unwrap_err();
+    fs::write(&paths[0], "PK\x03\x04").unwrap();
+    let error = read(&paths, "--key id").unwrap_err();
     assert_eq!(format!("{error:#}").matches("a.csv").count(), 1);
 }
 

@@ -3,7 +3,8 @@
 use super::{
     bad_input, bad_record,
     json::{self, Object},
-    mapping::{Mapping, Note},
+    line_counter::LineCounter,
+    mapping::{EXPORTED_SORT_KEY, Mapping, Note, binary_key},
     quoted,
     table_above::Above,
     table_args::TableArgs,
@@ -11,7 +12,6 @@ use super::{
     table_header::{self, SEARCHED_BYTES_MAX, SEARCHED_LINES_MAX, is_line_end},
     table_rows::Rows,
     table_sample::{Kind, Sample},
-    text::LineCounter,
 };
 use crate::{
     failure::{Failure, describe},
@@ -160,16 +160,15 @@ impl Table {
             };
             match kind {
                 Kind::Data => {}
+                _ if args.is_data(place.line) => {}
                 Kind::Repeat => {
-                    note(Info, "a row that repeats the header is skipped");
+                    self.note_header(&cells, "a row that repeats the header is skipped", &mut note);
                     continue;
                 }
-                _ if args.is_data(place.line) => {}
                 Kind::Reordered(header) => {
-                    note(
-                        Info,
-                        "a row has the header's names in another order, and is the header from there on",
-                    );
+                    let what =
+                        "a row has the header's names in another order, and is the header from there on";
+                    self.note_header(&cells, what, &mut note);
                     self.columns = Columns::new(header, &mut note);
                     above = Above::default();
                     continue;
@@ -182,6 +181,16 @@ impl Table {
             sink.send(place, record)?;
         }
         Ok(())
+    }
+
+    /// Reports a row that is taken for a header. If it could be data, that is a warning.
+    fn note_header(&self, cells: &[&str], what: &str, note: Note) {
+        if self.sample.begins_file(cells) {
+            note(Info, what);
+        } else {
+            let hint = "say which it is with --data-lines or --header-line, or give joined files separately";
+            note(Warning, &format!("{what}, but it could be data; {hint}"));
+        }
     }
 
     /// Suggests `--key-by-line`, which by itself would take a title for the header that `--key` has found.
@@ -225,9 +234,13 @@ impl Table {
                 return Err(bad_record(what, UNEVEN_HINT));
             }
         }
-        for key in args.key.iter().chain(&args.sort_key) {
-            let cell = names.iter().position(|name| name == key).and_then(|index| cells.get(index));
-            if cell.is_none_or(|cell| cell.is_empty()) {
+        let is_filled =
+            |name: &str| names.iter().zip(cells).any(|(other, cell)| other == name && !cell.is_empty());
+        for key in args.key.iter().chain(&args.sort_key).filter(|key| !is_filled(key)) {
+            if is_filled(&format!("{key}_hex")) {
+                return Err(binary_key(key));
+            }
+            if key != EXPORTED_SORT_KEY {
                 return Err(bad_record(
                     format!("the field {} is empty, but a key cannot be", quoted(key)),
                     format!("{}, or {SKIP_HINT}", self.by_line_hint()),

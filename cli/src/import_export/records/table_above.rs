@@ -5,6 +5,7 @@ use super::{
     table_columns::{Columns, bare, filled_width, folded},
     table_sample::Kind,
 };
+use crate::import_export::documents::KEY_NAMES;
 use std::collections::HashSet;
 
 /// What tables write for a missing number.
@@ -29,6 +30,10 @@ pub(super) struct Above {
 impl Above {
     /// Adds a row, and returns its kind if it is unlike the earlier ones. `key` is the name of the key's column.
     pub(super) fn add(&mut self, cells: &[&str], columns: &Columns, key: &str) -> Option<Kind> {
+        // Every header that `export` writes with this name has it, and its rows can hold anything.
+        if key == KEY_NAMES[0] {
+            return None;
+        }
         self.held.resize(columns.names.len(), Held::Nothing);
         let (mut unlike, mut has_number, mut has_key, mut is_confirmed) = (0, false, false, false);
         for ((held, name), cell) in self.held.iter_mut().zip(&columns.names).zip(cells) {
@@ -53,7 +58,12 @@ impl Above {
         }
         let names_key = !key.is_empty()
             && cells.iter().any(|cell| bare(cell) != key && folded(bare(cell)) == folded(key));
-        Some(if (unlike > 1 || names_key) && is_confirmed { Kind::Header } else { Kind::Doubtful })
+        match (is_confirmed, names_key) {
+            (true, _) if unlike > 1 || names_key => Some(Kind::Header),
+            // Text among the numbers of one column is no sign by itself.
+            (false, false) if unlike < 2 => None,
+            _ => Some(Kind::Doubtful),
+        }
     }
 }
 

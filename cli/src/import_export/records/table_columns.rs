@@ -82,7 +82,7 @@ pub(super) fn filled_width(cells: &[impl AsRef<str>]) -> usize {
 
 /// Returns the name in a cell of a later header. In joined files, a byte order mark may hide its quotes from the parser.
 pub(super) fn bare(cell: &str) -> &str {
-    cell.trim_matches([merganser_text::MARK, '"']).trim()
+    cell.trim_matches([merganser_server::text::MARK, '"']).trim()
 }
 
 /// Changes the names in `args` to the header's spelling.

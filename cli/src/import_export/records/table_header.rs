@@ -5,10 +5,11 @@ use super::{
     args::{Format, RecordArgs},
     bad_input,
     json::is_number,
+    line_counter::LineCounter,
     quoted,
+    start::utf8,
     table_columns::folded,
     table_rows::Dialect,
-    text::{LineCounter, utf8},
 };
 use anyhow::{Context as _, Result};
 

@@ -4,9 +4,7 @@
 //! after it. Each row is therefore compared with its text in the input, and fails if that is not well formed.
 
 use super::{
-    RECORD_BYTES_MAX, bad_input, bad_record,
-    table_args::TableArgs,
-    text::{LineCounter, utf8},
+    RECORD_BYTES_MAX, bad_input, bad_record, line_counter::LineCounter, start::utf8, table_args::TableArgs,
 };
 use crate::import_export::{load::Place, source::Source};
 use anyhow::{Context as _, Result};

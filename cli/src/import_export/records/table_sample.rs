@@ -5,6 +5,7 @@ use super::{
     table_above::Above,
     table_columns::{Columns, bare, filled_width, folded},
 };
+use merganser_server::text::MARK;
 use std::collections::{HashMap, HashSet};
 
 /// A cell that so many different rows have in one column is a value, even if each of them resembles a header.
@@ -72,6 +73,13 @@ impl Sample {
             }
         }
         (moved > 1 || shared.contains(&self.folded_key)).then_some(shared.len())
+    }
+
+    /// Returns whether a row with the header's names can only be the header of a further file: it begins with a byte
+    /// order mark, or the keys are numbers.
+    pub(super) fn begins_file(&self, cells: &[&str]) -> bool {
+        cells.first().is_some_and(|cell| cell.starts_with(MARK))
+            || self.is_numeric.get(&self.key) == Some(&true)
     }
 
     /// `is_set_apart` says that only empty lines are between the header and this row, as below a title.

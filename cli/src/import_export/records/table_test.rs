@@ -1,6 +1,6 @@
 //! Tests irregular tables: each loads at once, or with the option that its refusal names.
 
-use super::{Input, Mapping, RecordArgs, records_test::check, text::encoding};
+use super::{Input, Mapping, RecordArgs, records_test::check, start::encoding};
 use crate::failure::describe;
 use clap::Parser;
 use std::path::Path;
@@ -64,8 +64,22 @@ fn a_header_differs_from_the_rows_above() {
     follow("id,name,city\na,Ada,Rome\ncode,name,city\n", "--key id", "--skip-lines 3-", &["a = …"]);
     let (start, flags) = ("id,min,max\na,1,2\n", "--key id --value min");
     check(format!("{start}b,low,high\n"), flags, &["a = 1", "b = low", "warning: line 3: a row that could…"]);
+    check(format!("{start}b,max,high\n"), flags, &["stopped: line 3: `…"]);
+    check("id,min\n1,a\nb,c\n", flags, &["1 = a", "b = c", "warning: line 3: a row that could…"]);
     check(format!("{start}b,NA,unknown\nc,low,5\n"), flags, &["a = 1", "b = NA", "c = low"]);
     check("id,min\n10,1\n10A,1B\n", flags, &["10 = 1", "10A = 1B", "warning: line 3: a row that could…"]);
+    check("_key,v\n1,2\nb,x\n", "--key _key --value v", &["1 = 2", "b = x"]);
+}
+
+#[test]
+fn a_row_with_the_headers_names_could_be_data() {
+    let (text, flags) = ("k,v\nb,1\nk,v\n", "--key k --value v");
+    check(text, flags, &["b = 1", "warning: line 3: a row that repeats…"]);
+    check(text, &format!("{flags} --data-lines 3"), &["b = 1", "k = v"]);
+    check(text, &format!("{flags} --header-line 1,3"), &["b = 1"]);
+    check("k,v\nb,1\nv,k\n", flags, &["b = 1", "warning: line 3: a row has the header's names…"]);
+    check("k,v\nb,1\n\u{feff}k,v\n", flags, &["b = 1", "note: line 3: a row that repeats…"]);
+    check("k,v\n1,x\nk,v\n", flags, &["1 = x", "note: line 3: a row that repeats…"]);
 }
 
 #[test]
@@ -77,6 +91,25 @@ fn data_may_have_a_columns_name() {
     check("id,a\nHI,Hawaii\nID,Idaho\n", flags, &["HI = Hawaii", "ID = Idaho"]);
     check("id,a\nid,text\ncity,text\n", flags, &["id = text", "city = text"]);
     check("id,a\nx,id\ny,id\nz,id\n", flags, &["x = id", "y = id", "z = id"]);
+}
+
+#[test]
+fn the_keys_of_an_export() {
+    let flags = "--key _key --sort-key _sort_key --value v";
+    let expected = [
+        "a --sort s = 1",
+        "b = 2",
+        "failed: line 4: the record has `_key_hex` instead of `_key`, as `export` writes a binary key",
+        "failed: line 5: the record has `_sort_key_hex` instead…",
+    ];
+    check("_key,_key_hex,_sort_key,_sort_key_hex,v\na,,s,,1\nb,,,,2\n,ff,,,3\nc,,,ff,4\n", flags, &expected);
+    let lines = r#"
+        {"_key":"a","_sort_key":"s","v":1}
+        {"_key":"b","_sort_key":"","v":2}
+        {"_key_hex":"ff","_sort_key":"","v":3}
+        {"_key":"c","_sort_key_hex":"ff","v":4}"#;
+    check(lines, flags, &expected);
+    check("k,s\na,\n", "--key k --sort-key s", &["failed: line 2: the field `s` is empty…"]);
 }
 
 #[test]
@@ -138,18 +171,15 @@ fn loose_quotes() {
 fn encodings() {
     for (name, standard) in [
         ("latin-1", "windows-1252"),
-        ("WIN1251", "windows-1251"),
+        ("Windows-1251", "windows-1251"),
         ("cp932", "Shift_JIS"),
-        ("utf-8-sig", "UTF-8"),
-        ("utf_16_be", "UTF-16BE"),
-        ("iso8859_15", "ISO-8859-15"),
-        ("mac_roman", "macintosh"),
-        ("euckr", "EUC-KR"),
+        ("utf-16be", "UTF-16BE"),
     ] {
         assert_eq!(encoding(name).unwrap().name(), standard);
     }
     assert!(encoding("cp437").unwrap_err().contains("iconv -f cp437"));
-    check("é,id\nx,1\n", "--key id --encoding latin-1", &["stopped: failed to read -: the text is UTF-8…"]);
+    check("\u{feff}id\né\n", "--key id --value id --encoding latin-1", &["é = é"]);
+    check(b"id,a\n\x88\n", "--key id --encoding cp932", &["stopped: the text is not valid Shift_JIS…"]);
 }
 
 #[test]

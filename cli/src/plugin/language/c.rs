@@ -18,7 +18,7 @@ pub(super) const LANGUAGE: Language = Language {
 const FLAGS_FILE: &str = "compile_flags.txt";
 /// A small stack makes calls cheaper, and `-g0` keeps function names but no paths.
 const FLAGS: [&str; 5] = ["-mbulk-memory", "-nostdlib", "-g0", "-Wl,--no-entry", "-Wl,-z,stack-size=65536"];
-const INSTALL: &str = "run `pipx install ziglang` or `pip install ziglang`, or `apt install clang lld`";
+const INSTALL: &str = "run `pipx install ziglang` or `pip install ziglang`, or install clang 22 with lld";
 
 struct Compiler {
     program: &'static str,
@@ -39,7 +39,7 @@ const COMPILERS: [Compiler; 4] = [
     },
     Compiler {
         program: "clang",
-        probe: &["--target=wasm32", "-nostdlib", "-Wl,--version"],
+        probe: &["--target=wasm32", "-std=c23", "-nostdlib", "-Wl,--version"],
         // With the stack below the data, as zig places it, an overflow traps and corrupts nothing.
         arguments: &["-Wl,--stack-first"],
     },
@@ -57,7 +57,7 @@ fn build(dir: &Path, output: Output) -> Result<PathBuf> {
     let file = dir.join(FLAGS_FILE);
     let unreadable = || format!("failed to read {}", file.display());
     let bytes = std::fs::read(&file).with_context(unreadable)?;
-    let flags = merganser_text::decode(&bytes).with_context(unreadable)?;
+    let flags = merganser_server::text::decode(&bytes).with_context(unreadable)?;
 
     core_module::create_target(dir)?;
     let mut command = tool.command(dir);

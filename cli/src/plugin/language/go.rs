@@ -16,7 +16,7 @@ pub(super) const LANGUAGE: Language = Language {
 
 const GO: Tool = Tool {
     program: "go",
-    install: "install Go 1.24 or later from https://go.dev/dl, or with `brew install go`",
+    install: "install Go 1.27 or later from https://go.dev/dl, or with `brew install go`",
 };
 
 fn build(dir: &Path, output: Output) -> Result<PathBuf> {

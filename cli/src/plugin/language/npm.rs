@@ -72,9 +72,8 @@ const STAMP: &str = "target/npm.stamp";
 /// The entries of a project that the compiler does not read.
 const NOT_SOURCES: [&str; 4] = ["conflicts", "node_modules", "target", SETTINGS_FILE];
 
-const NODE_MAJOR_MIN: u32 = 20;
-const INSTALL: &str = "install Node.js 20 or later from https://nodejs.org, or with `brew install node` or \
-                       `apt install nodejs npm`";
+const NODE_MAJOR_MIN: u32 = 26;
+const INSTALL: &str = "install Node.js 26 or later from https://nodejs.org, or with `brew install node`";
 const NODE: Tool = Tool { program: "node", install: INSTALL };
 const NPM: Tool = Tool { program: "npm", install: INSTALL };
 
@@ -131,7 +130,7 @@ fn is_installed(dir: &Path) -> Result<bool> {
     let file = dir.join(MANIFEST);
     let unreadable = || format!("failed to read {}", file.display());
     let bytes = fs::read(&file).with_context(unreadable)?;
-    let text = merganser_text::decode(&bytes).with_context(unreadable)?;
+    let text = merganser_server::text::decode(&bytes).with_context(unreadable)?;
     let manifest: Value = serde_json::from_str(&text).with_context(unreadable)?;
     let lists = ["dependencies", "devDependencies"].into_iter().filter_map(|list| manifest[list].as_object());
     Ok(lists.flatten().all(|(name, _)| dir.join("node_modules").join(name).join(MANIFEST).is_file()))

@@ -5,10 +5,8 @@
 >>> cart.put("milk")
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from merganser import aio
 from merganser._admin import Admin, KeyspaceSettings
@@ -64,9 +62,6 @@ from merganser.errors import (
     Unresolved,
 )
 from merganser.v1.kv_pb2 import WriteMerge, WriteReply
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 __all__ = [
     "Admin",

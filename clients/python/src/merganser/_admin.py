@@ -1,12 +1,10 @@
 """Administration of keyspaces and plugins. The results are the generated gRPC messages."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import Any, Literal, TypedDict, Unpack
 
 from google.protobuf.message import Message
 
@@ -17,13 +15,10 @@ from merganser._decode import invalid, too_large
 from merganser._differences import differences
 from merganser._modes import Handle, Mode, operation
 from merganser._settings import Duration, FilePath, check_names, milliseconds, read_file
-from merganser._transport import Method, Reply
+from merganser._transport import Method
 from merganser.v1 import cluster_pb2
 from merganser.v1 import keyspaces_pb2 as ks
 from merganser.v1 import plugins_pb2 as pl
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 _CREATE = Method("Keyspaces/Create", ks.CreateKeyspaceRequest, ks.KeyspaceReply)
 _UPDATE = Method("Keyspaces/Update", ks.UpdateKeyspaceRequest, ks.KeyspaceReply)
@@ -234,13 +229,13 @@ class Admin(Handle[Mode]):
                 keyspace = await describe(self._cluster, keyspace.name, self._timeout)
         return keyspace
 
-    async def _read(self, method: Method[Reply], request: Message) -> Reply:
+    async def _read[Reply: Message](self, method: Method[Reply], request: Message) -> Reply:
         cluster = self._cluster
         return await cluster.read(
             lambda node, limit: node.transport.call(method, request, limit), self._timeout
         )
 
-    async def _change(self, method: Method[Reply], request: Message) -> Reply:
+    async def _change[Reply: Message](self, method: Method[Reply], request: Message) -> Reply:
         return await self._cluster.change(
             lambda node, limit: node.transport.call(method, request, limit), self._timeout
         )
@@ -278,6 +273,6 @@ def _to_wire(settings: KeyspaceSettings) -> ks.KeyspaceSettings:
             field = {name: [{"datacenter": datacenter, "n": n} for datacenter, n in value.items()]}
         try:
             wire.MergeFrom(ks.KeyspaceSettings(**field))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise invalid(name, f"{value!r} is not a valid setting") from None
     return wire

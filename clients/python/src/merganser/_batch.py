@@ -1,14 +1,10 @@
 """Batches: split into parts that fit one call, whose failed items are retried together with their ids."""
 
-from __future__ import annotations
-
-from asyncio import CancelledError, gather
+from asyncio import CancelledError
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from time import monotonic
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -16,8 +12,6 @@ from merganser import errors
 from merganser._data import Data, Key, key_parts
 from merganser._decode import from_problem, invalid, protocol_error
 from merganser._entry import Entry
-from merganser._missing import check_missing, is_doubtful
-from merganser._modes import finish
 from merganser._node import BatchableRequest, Node, note_unknown_effect, timeout_ms
 from merganser._retry import attempt_limit, may_have_had_effect, most_informative, write_outcome
 from merganser._scope import PendingWrite, Scope
@@ -30,7 +24,6 @@ _BATCH_GET = Method("Kv/BatchGet", kv.BatchGetRequest, kv.BatchGetReply, headers
 _BATCH_WRITE = Method("Kv/BatchWrite", kv.BatchWriteRequest, kv.BatchWriteReply, headers=_REPLY_HEADERS)
 _PART_ITEMS_MAX = 1000
 _PART_BYTES_MAX = 3 << 19
-_CHECKS_IN_FLIGHT = 64
 
 
 @dataclass(frozen=True)
@@ -78,13 +71,12 @@ class Apply:
     request_id: bytes | None = None
 
 
-Write: TypeAlias = Put | Delete | Apply
-Request = TypeVar("Request", bound=Message)
-Outcomes: TypeAlias = Sequence[kv.GetOutcome | kv.WriteOutcome]
+type Write = Put | Delete | Apply
+type Outcomes = Sequence[kv.GetOutcome | kv.WriteOutcome]
 
 
 @dataclass
-class _Item(Generic[Request]):
+class _Item[Request: Message]:
     request: Request
     reply: Any = None
     failures: list[errors.Error] = field(default_factory=list)
@@ -102,12 +94,11 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
         key = item.request.key, item.request.sort_key
         try:
             if item.reply is not None:
-                scope.record_read(key, item.request.at_least, item.reply)
+                scope.record_read(item.request, item.reply)
                 return Entry(scope, key, item.reply)
             failure = most_informative(item.failures)
             if isinstance(failure, errors.TooLarge) and failure.what == "reply":
                 return Entry(scope, key, await scope.get(item.request))
-            scope.record_failure(item.request, failure)
             return failure
         except errors.Error as error:
             return error
@@ -116,42 +107,7 @@ async def batch_get(scope: Scope, keys: Iterable[Key]) -> list[Entry[Any] | erro
         raise invalid("keys", "expected several keys, not a single one")
     items = [_prepare(lambda key: scope.get_request(key_parts(key)), key) for key in keys]
     await _send_all(scope, items, send)
-    await _check_all(scope, [item for item in items if isinstance(item, _Item)])
     return [await result(item) if isinstance(item, _Item) else item for item in items]
-
-
-async def _check_all(scope: Scope, items: list[_Item[kv.GetRequest]]) -> None:
-    """Asks a primary for each key that only fallback replicas called missing."""
-    doubtful = [item for item in items if item.reply is not None and is_doubtful(item.reply)]
-    if not doubtful:
-        return
-    # The checks count as one more part, because a single retry may have used up the time of the last one.
-    deadline = monotonic() + scope.timeout
-    remaining, workers = iter(doubtful), min(len(doubtful), _CHECKS_IN_FLIGHT)
-
-    async def work() -> None:
-        for item in remaining:
-            try:
-                item.reply = await check_missing(scope.cluster, item.request, item.reply, Node.get, deadline)
-            except errors.Error as error:
-                item.reply, item.failures = None, [error]
-
-    if not scope.cluster.blocking:
-        await gather(*(work() for _ in range(workers)))
-        return
-    with ThreadPoolExecutor(workers, "merganser-check") as pool:
-        helpers = []
-        try:
-            # The pool refuses work while the interpreter exits. This thread then makes all the checks.
-            with suppress(RuntimeError):
-                for _ in range(workers - 1):
-                    helpers.append(pool.submit(lambda: finish(work())))
-            await work()
-        finally:
-            # After a KeyboardInterrupt, the helpers start no further checks.
-            doubtful.clear()
-        for helper in helpers:
-            helper.result()
 
 
 async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteReply | errors.Error]:
@@ -178,7 +134,6 @@ async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteRep
         if isinstance(item.reply, kv.WriteReply):
             scope.record_write(item.request, item.reply)
             return item.reply
-        scope.record_failure(item.request, item.failures[-1])
         return PendingWrite(scope, item.request, item.first_sent, None).attach(write_outcome(item.failures))
 
     items = [_prepare(request_of, write) for write in writes]
@@ -186,7 +141,9 @@ async def batch_write(scope: Scope, writes: Iterable[Write]) -> list[kv.WriteRep
     return [result(item) if isinstance(item, _Item) else item for item in items]
 
 
-def _prepare(request_of: Callable[[Any], Request], given: object) -> _Item[Request] | errors.Error:
+def _prepare[Request: Message](
+    request_of: Callable[[Any], Request], given: object
+) -> _Item[Request] | errors.Error:
     try:
         return _Item(request_of(given))
     except errors.Error as error:
@@ -201,7 +158,7 @@ def _write_item(request: BatchableRequest) -> kv.WriteItem:
     return kv.WriteItem(apply=request)
 
 
-async def _send_all(
+async def _send_all[Request: Message](
     scope: Scope,
     items: Sequence[_Item[Request] | errors.Error],
     send: Callable[[Node, list[_Item[Request]], float], Awaitable[Outcomes]],
@@ -249,7 +206,7 @@ async def _send_all(
             now = monotonic()
 
 
-async def _attempt(
+async def _attempt[Request: Message](
     node: Node,
     part: list[_Item[Request]],
     limit: float,
@@ -274,7 +231,7 @@ async def _attempt(
             item.failures.append(protocol_error("an item of a batch has no outcome"))
 
 
-def _split(items: Iterable[_Item[Request]]) -> Iterator[list[_Item[Request]]]:
+def _split[Request: Message](items: Iterable[_Item[Request]]) -> Iterator[list[_Item[Request]]]:
     part: list[_Item[Request]] = []
     size = 0
     for item in items:

@@ -1,8 +1,6 @@
 """The client, which owns the connections."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from merganser import errors
 from merganser._admin import Admin
@@ -12,9 +10,6 @@ from merganser._keyspace import Keyspace
 from merganser._modes import Asyncio, Blocking, Handle, Mode, finish, operation
 from merganser._scope import KeyspaceOptions, Outcome, PendingWrite, Scope
 from merganser.v1.kv_pb2 import WriteReply
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Client(Handle[Mode]):
@@ -31,7 +26,7 @@ class Client(Handle[Mode]):
 
     def keyspace(self, name: str, **options: Unpack[KeyspaceOptions]) -> Keyspace[Mode]:
         """Returns a handle to a keyspace. Whether it exists is not checked until the first request."""
-        return Keyspace(Scope(self._cluster, name, options, None))
+        return Keyspace(Scope(self._cluster, name, options, self._cluster.session))
 
     def new_request_id(self) -> bytes:
         """Returns an unused `request_id` for one write.
@@ -45,7 +40,7 @@ class Client(Handle[Mode]):
     async def retry(self, error: errors.Uncertain) -> WriteReply:
         """Sends an uncertain write again with the same id, so that nodes do not apply it twice.
 
-        A failure is again `Uncertain`, except for `Changed` in an atomic keyspace, which means that no
+        A failure is again `Uncertain`, except for a conclusive `Changed`, which means that no
         attempt took effect. If the write came from an entry, success updates that entry.
         """
         return await self._pending(error).retry(error)

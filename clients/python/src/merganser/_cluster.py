@@ -1,7 +1,5 @@
 """What all handles of a client share: its nodes, its request ids and the retry loop."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math
@@ -10,7 +8,6 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable
 from time import monotonic
-from typing import TypeVar
 
 from merganser import errors
 from merganser._datacenter import Nodes
@@ -27,11 +24,10 @@ from merganser._retry import (
     write_outcome,
 )
 from merganser._routing import Router
+from merganser._session import Session
 from merganser._settings import Settings
 from merganser._transport import Transport, sleep
 from merganser.v1.kv_pb2 import GetReply, GetRequest, QueryReply, QueryRequest, WriteReply
-
-T = TypeVar("T")
 
 _FAILING_FOR = 5
 # A cancelled attempt counts against its node if it has had no reply for this many seconds.
@@ -73,6 +69,7 @@ class Cluster:
         self.settings = settings
         self.blocking = blocking
         self.observed = Observed()
+        self.session = Session(includes_reads=False)
         self._lock = threading.Lock()
         self._state: _Process | None = None
         self._ids = _RequestIds()
@@ -129,7 +126,7 @@ class Cluster:
         """Returns the order in which to try `nodes`."""
         return sorted(nodes, key=lambda node: (node.health.is_hung(), max(node.failing_until, now)))
 
-    def monitor(
+    def monitor[T](
         self,
         node: Node,
         nodes: list[Node],
@@ -148,7 +145,7 @@ class Cluster:
         )
         return node.health.monitor(attempt, may_leave=may_leave, is_long_poll=is_long_poll)
 
-    def read(
+    def read[T](
         self,
         attempt: Callable[[Node, float], Awaitable[T]],
         timeout: float,
@@ -202,14 +199,14 @@ class Cluster:
             failover_needs=2 * self.settings.attempt_timeout,
         )
 
-    async def change(self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
+    async def change[T](self, attempt: Callable[[Node, float], Awaitable[T]], timeout: float) -> T:
         """Sends an administrative change. It has no id, so it is repeated only if it had no effect."""
 
         async def once(node: Node, limit: float) -> T:
             try:
                 return await attempt(node, limit)
             except errors.Error as error:
-                if not may_have_had_effect(error):
+                if isinstance(error, errors.UncertainChange) or not may_have_had_effect(error):
                     raise
                 self.note_failure(node, error)
                 raise errors.UncertainChange(f"the change may have been applied: {error}") from error
@@ -253,7 +250,7 @@ class Cluster:
             await node.transport.close()
             await node.health.close()
 
-    async def _retry(
+    async def _retry[T](
         self,
         attempt: Callable[[Node, float], Awaitable[T]],
         timeout: float,
@@ -297,7 +294,7 @@ class Cluster:
             limiter.replies.record(keyspace, reply.ByteSize())
         return reply
 
-    async def _try_in_turn(
+    async def _try_in_turn[T](
         self,
         nodes: list[Node],
         attempt: Callable[[Node, float], Awaitable[T]],

@@ -1,9 +1,6 @@
 """The conflicts of one keyspace. The results are the messages of `conflicts.proto`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
-from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
@@ -14,12 +11,9 @@ from merganser._decode import invalid, protocol_error
 from merganser._modes import Asyncio, Blocking, Handle, Mode, finish, operation
 from merganser._scope import Scope
 from merganser._settings import Duration, FilePath, milliseconds
-from merganser._transport import Method, Reply
+from merganser._transport import Method
 from merganser.v1 import conflicts_pb2 as pb
 from merganser.v1.kv_pb2 import Dot, WriteReply
-
-T = TypeVar("T")
-Request = TypeVar("Request", bound=Message)
 
 _LIST = Method("Conflicts/List", pb.ListConflictsRequest, pb.ListConflictsReply)
 _EXPLAIN = Method("Conflicts/Explain", pb.ExplainRequest, pb.ExplainReply)
@@ -33,7 +27,7 @@ _DRY_RUN = Method("Conflicts/DryRun", pb.DryRunRequest, pb.DryRunReply)
 _DRY_RUN_TIMEOUT_MIN = 120
 
 
-class Listing(Handle[Mode], Generic[T, Mode]):
+class Listing[T, Mode = Blocking](Handle[Mode]):
     """Items to iterate over, with `for` or `async for`. Pages are fetched as needed."""
 
     def __init__(self, scope: Scope, fetch: Callable[[bytes], Awaitable[tuple[Iterable[T], bytes]]]) -> None:
@@ -195,7 +189,7 @@ class Conflicts(Handle[Mode]):
 
         return Listing(self._scope, fetch)
 
-    async def _read(self, method: Method[Reply], request: Message) -> Reply:
+    async def _read[Reply: Message](self, method: Method[Reply], request: Message) -> Reply:
         return await self._scope.cluster.read(
             lambda node, limit: node.transport.call(method, request, limit), self._scope.timeout
         )
@@ -211,14 +205,16 @@ class Conflicts(Handle[Mode]):
             request.ttl_ms = milliseconds("ttl", ttl)
         return await self._change(method, request, TIMEOUT_MIN)
 
-    async def _change(self, method: Method[Reply], request: Message, timeout_min: float) -> Reply:
+    async def _change[Reply: Message](
+        self, method: Method[Reply], request: Message, timeout_min: float
+    ) -> Reply:
         return await self._scope.cluster.change(
             lambda node, limit: node.transport.call(method, request, limit),
             max(self._scope.timeout, timeout_min),
         )
 
 
-def _build(kind: type[Request], **fields: object) -> Request:
+def _build[Request: Message](kind: type[Request], **fields: object) -> Request:
     """Builds a message from the caller's arguments, and names one that has the wrong type."""
     request = kind()
     for name, value in fields.items():

@@ -1,7 +1,5 @@
 """Keys, values and JSON as callers give them, and their conversion to bytes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any, TypeAlias
@@ -13,7 +11,7 @@ Data: TypeAlias = str | bytes | bytearray | memoryview
 """Bytes. A string stands for its UTF-8 encoding."""
 Key: TypeAlias = Data | tuple[Data, Data]
 """A key, or a partition key and a sort key. Together they have 1 to 256 bytes."""
-KeyParts: TypeAlias = tuple[bytes, bytes]
+type KeyParts = tuple[bytes, bytes]
 
 KEY_BYTES_MAX = 256
 VALUE_BYTES_MAX = 1 << 20

@@ -1,7 +1,5 @@
 """Keeps a client within one datacenter, by the topologies that its nodes report. It does no I/O."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -34,7 +32,7 @@ class Nodes:
         with self._lock:
             if node in self.local:
                 return
-            own, is_named = reply.datacenter or "default", self._settings.local_datacenter is not None
+            own, is_named = reply.datacenter, self._settings.local_datacenter is not None
             self.datacenter = self.datacenter or own
             advertised = {other.name: list(other.client_addresses) for other in reply.others}
             advertised[own] = [member.client_address for member in reply.nodes]

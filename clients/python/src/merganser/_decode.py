@@ -1,7 +1,5 @@
 """Turns gRPC failures and `Problem` messages into typed errors."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterable
 from typing import Protocol
@@ -13,7 +11,8 @@ from google.rpc import status_pb2
 from merganser import errors
 from merganser.v1.kv_pb2 import InvalidContext, Problem, Resolution, Uncertain
 
-INTERNAL = 13
+_INTERNAL = 13
+TOO_OLD = "the node is too old for this client; upgrade the cluster first"
 
 # An error's annotated attributes are copied from the detail's fields of the same names.
 _BY_DETAIL: dict[str, type[errors.Error]] = {
@@ -83,7 +82,14 @@ def from_call(address: str, call: FailedCall) -> errors.Error:
 
 
 def from_problem(problem: Problem) -> errors.Error:
-    """Converts a `Problem` from a failed call, a batch or a scan."""
+    """Converts a `Problem` from a failed call, a batch or a scan, and keeps its advice."""
+    error = _typed(problem)
+    error._retry = problem.retry or error._retry
+    error._effect = problem.effect or error._effect
+    return error
+
+
+def _typed(problem: Problem) -> errors.Error:
     name = problem.WhichOneof("detail")
     if name is None:
         return _without_detail(problem)
@@ -121,8 +127,10 @@ def check_resolved(resolution: Resolution) -> None:
 
 
 def protocol_error(reason: str) -> errors.ServerError:
-    """Returns the error for a reply that violates the protocol."""
-    return errors.ServerError(reason, status=INTERNAL)
+    """Returns the error for a reply that violates the protocol, or a failure inside a node."""
+    return errors.ServerError(
+        reason, status=_INTERNAL, _retry=Problem.RETRY_OTHER_NODE, _effect=Problem.EFFECT_UNKNOWN
+    )
 
 
 def invalid(field: str, reason: str) -> errors.InvalidArgument:
@@ -140,7 +148,7 @@ def _without_detail(problem: Problem) -> errors.Error:
     """Classifies a failure whose detail is absent or newer than this client."""
     status, message = _STATUS_NAMES.get(problem.code), problem.message
     if status == "INTERNAL":
-        return errors.ServerError(message, status=INTERNAL)
+        return protocol_error(message)
     if problem.retry == Problem.RETRY_UNSPECIFIED:
         transient = status in ("UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED", "ABORTED")
     else:

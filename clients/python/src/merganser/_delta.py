@@ -1,7 +1,5 @@
 """Restores the items that a node sends to a watch as deltas (`ItemDelta` in kv.proto)."""
 
-from __future__ import annotations
-
 from google.protobuf.message import DecodeError
 
 from merganser.v1 import kv_pb2 as kv
@@ -27,7 +25,7 @@ class Base:
         try:
             encoded = apply_delta(base, sent.data) if sent.base else sent.data
             item = kv.ScanItem.FromString(encoded)
-        except (ValueError, DecodeError):
+        except ValueError, DecodeError:
             return None
         self.token, self._encoded = sent.token, encoded
         return item

@@ -1,7 +1,5 @@
 """Compares the settings that a caller asked for with those of an existing keyspace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from merganser.v1 import keyspaces_pb2 as ks

@@ -1,7 +1,5 @@
 """The result of a read, and writes that are based on it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from time import monotonic
 
@@ -148,7 +146,8 @@ class Entry(Handle[Mode]):
     ) -> kv.WriteReply | None:
         """Deletes this entry's versions. Returns None, and sends nothing, if the entry has no context.
 
-        Any other version stays, such as the result of a merged put. The reply's `siblings` is then above 1.
+        Any other version stays, and the reply's `siblings` is then above 1. If a document has been edited
+        since it was read, the delete raises `Changed`.
         """
         seen, deadline = self.context, self._scope.deadline()
         is_conditional = if_unchanged or self._is_atomic

@@ -1,7 +1,5 @@
 """The events of a watch, and how replies become events. It does no I/O."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """The change feed of a keyspace, as an iterator of events."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from typing import TypeAlias

@@ -4,22 +4,17 @@ While an attempt has no reply, its node is probed with `Now`. A node that answer
 attempt. The probes run in a task, or in a blocking client on a thread, which ends when nothing waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable
 from contextlib import suppress
 from time import monotonic
-from typing import TypeVar
 
 from merganser import errors
 from merganser._modes import finish
 from merganser._transport import NOW, Transport, sleep
 from merganser._wait import CURRENT, Wait
 from merganser.v1.kv_pb2 import NowRequest
-
-T = TypeVar("T")
 
 # The seconds between probes while a reply is due.
 _PROBE_PERIOD = 0.2
@@ -56,7 +51,7 @@ class Health:
             self._start()
         return self._is_hung
 
-    async def monitor(self, attempt: Awaitable[T], *, may_leave: bool, is_long_poll: bool = False) -> T:
+    async def monitor[T](self, attempt: Awaitable[T], *, may_leave: bool, is_long_poll: bool = False) -> T:
         """Runs an attempt, and probes the node meanwhile."""
         failed_probes = self._failed_probes
         wait = Wait(monotonic(), _SLOW_PROBE_PERIOD if is_long_poll else _PROBE_PERIOD)

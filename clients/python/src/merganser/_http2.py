@@ -4,8 +4,6 @@ Only pipelines use it, because grpcio spends more time on a message of a stream 
 It ignores a call's status, because each reply of a pipeline carries its own error.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import struct

@@ -1,9 +1,7 @@
 """The handle through which applications read and write a keyspace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from merganser import errors
 from merganser._batch import Write, batch_get, batch_write
@@ -22,9 +20,6 @@ from merganser._typed import Counter, Document, Map, Set
 from merganser._update import Change, call_change, update
 from merganser._watch import Watch
 from merganser.v1.kv_pb2 import ChangesRequest, Dot, PatchRequest, ScanRequest, WatchRequest, WriteReply
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Keyspace(Handle[Mode]):
@@ -50,13 +45,14 @@ class Keyspace(Handle[Mode]):
         return Keyspace(Scope(scope.cluster, scope.name, scope.options | options, scope.session))
 
     def with_session(self) -> Keyspace[Mode]:
-        """Returns a handle whose reads reflect everything that was read or written through it before.
+        """Returns a handle with a session of its own, whose reads also never go back.
 
-        That holds at any quorum, for the last 8,192 keys, and not for scans of the whole keyspace. A read
-        raises `Stale` if no reachable replica is up to date. After the keyspace is truncated or restored
-        from a backup, one request raises `InvalidContext`, and the session starts afresh.
+        Any handle reads what its client has written. This one remembers the last 8,192 keys that were written
+        or read through it, and also covers scans of a partition. A read raises `Stale` if no reachable
+        replica is up to date.
         """
-        return Keyspace(Scope(self._scope.cluster, self.name, self._scope.options, Session()))
+        scope = self._scope
+        return Keyspace(Scope(scope.cluster, scope.name, scope.options, Session(includes_reads=True)))
 
     @operation
     async def get(self, key: Key, *, siblings: bool = False, after: bytes = b"") -> Entry[Mode]:
@@ -92,9 +88,9 @@ class Keyspace(Handle[Mode]):
         - `if_absent` raises `Changed` if the key has a value.
         - `blind` adds a sibling to the existing versions, or overwrites them in `lww` and atomic keyspaces.
 
-        In an atomic keyspace, conditions are exact, `context` is always one, and the reply's `revision` is a
-        fencing token. Elsewhere `revision` is empty, and two conditional puts may both succeed during a
-        failure or in two datacenters, which the reply's `siblings` shows.
+        Of two puts that race on a condition, at most one succeeds. The check needs a majority of the key's
+        primaries, and otherwise raises `NotEnoughReplicas`. In an atomic keyspace, `context` is always a
+        condition, and the reply's `revision` is a fencing token. Elsewhere `revision` is empty.
         In a keyspace that merges at write, the reply's `merge` says what a merge discarded.
 
         Like every write, it takes a `request_id` of 16 bytes; see `Client.new_request_id`.
@@ -151,9 +147,8 @@ class Keyspace(Handle[Mode]):
         - With True, all do, which protects a rule across fields.
         - With False, none do. The keyspace's policy settles the conflict, and may discard a change.
 
-        Where all writes count, and for a missing key, the check needs R primaries. Every retry repeats it.
-        In an atomic keyspace all writes count, and the check is exact. Elsewhere, updates on both sides of a
-        network partition can both succeed.
+        The check needs a majority of the key's primaries, and otherwise raises `NotEnoughReplicas`. Every
+        retry repeats it. In an atomic keyspace, all writes count.
 
         The value keeps its expiry and its content type, unless this call or the handle sets them.
         """
@@ -248,8 +243,8 @@ class Keyspace(Handle[Mode]):
         fails, the operation has no effect.
 
         A removal takes what R primaries have, and what this client or the operations with the `observed` dots
-        have added. If fewer primaries answer, the reply has `missed_read_quorum`; with `require_read_quorum`,
-        the operation fails instead.
+        have added. If fewer primaries answer, a removal without a `context` raises `NotEnoughReplicas`. Other
+        operations then report `missed_read_quorum`, or fail too with `require_read_quorum`.
         """
         request = self._scope.apply_request(
             key_parts(key),

@@ -1,7 +1,5 @@
 """A lease that renews itself. docs/concepts/atomic.md explains its times."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading
@@ -46,7 +44,7 @@ class _LeaseKey:
     """The requests of one holder for one key."""
 
     def __init__(self, scope: Scope, key: KeyParts, holder: bytes, ttl: float) -> None:
-        self.scope = Scope(scope.cluster, scope.name, {"ttl": ttl, "timeout": scope.timeout}, None)
+        self.scope = Scope(scope.cluster, scope.name, {"ttl": ttl, "timeout": scope.timeout}, scope.session)
         self.term = ttl - _CLOCK_SKEW
         """For how many seconds after it was first sent a put can be relied on."""
         self._key = key

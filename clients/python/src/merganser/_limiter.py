@@ -1,21 +1,16 @@
 """Limits how many requests run at once. docs/decisions/pipelining.md gives the reasons."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from time import monotonic
-from typing import TypeVar
 
 from merganser import errors
 from merganser._flag import Flag
 from merganser._reply_sizes import ReplySizes
 from merganser._retry import is_retryable
-
-T = TypeVar("T")
 
 _WAITING_MAX = 100_000
 _SLOT_BYTES = 32 << 10
@@ -40,7 +35,7 @@ class Limiter:
         self._answered_at = 0.0
         self.replies = ReplySizes()
 
-    async def run(
+    async def run[T](
         self,
         send: Callable[[], Awaitable[T]],
         timeout: float,

@@ -1,21 +1,16 @@
 """Lets concurrent requests share a call that each of them needs before it can be sent."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent import futures
 from time import monotonic
-from typing import Generic, TypeVar
 
 from merganser import errors
 
-T = TypeVar("T")
 
-
-class Lookup(Generic[T]):
+class Lookup[T]:
     """A call to one node, of which at most one is in flight. The first request makes it, and others wait."""
 
     def __init__(self, address: str, *, blocking: bool) -> None:

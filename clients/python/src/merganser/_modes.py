@@ -4,11 +4,9 @@ All logic is written as coroutines. In the blocking client they never suspend, b
 instead, so `finish` runs them without an event loop.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, Generic, Protocol, TypeVar, cast, overload
 
 
 class Blocking:
@@ -19,16 +17,8 @@ class Asyncio:
     """For type checkers: marks a handle whose methods must be awaited."""
 
 
-if TYPE_CHECKING:
-    import typing_extensions
-
-    Mode = typing_extensions.TypeVar("Mode", default=Blocking)
-else:
-    Mode = TypeVar("Mode")
-
-P = ParamSpec("P")
-R = TypeVar("R")
-R_co = TypeVar("R_co", covariant=True)
+# The classes that derive from `Handle` and the public aliases share this variable, and so its default.
+Mode = TypeVar("Mode", default=Blocking)
 
 
 class Handle(Generic[Mode]):
@@ -37,18 +27,16 @@ class Handle(Generic[Mode]):
     _blocking: bool
 
 
-class Operation(Protocol[P, R_co]):
+class Operation[**P, R](Protocol):
     """The type of a method that blocks or must be awaited, depending on the mode of its object."""
 
     @overload
-    def __get__(self, handle: Handle[Blocking], owner: object, /) -> Callable[P, R_co]: ...
+    def __get__(self, handle: Handle[Blocking], owner: object, /) -> Callable[P, R]: ...
     @overload
-    def __get__(
-        self, handle: Handle[Asyncio], owner: object, /
-    ) -> Callable[P, Coroutine[Any, Any, R_co]]: ...
+    def __get__(self, handle: Handle[Asyncio], owner: object, /) -> Callable[P, Coroutine[Any, Any, R]]: ...
 
 
-def operation(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]]) -> Operation[P, R]:
+def operation[**P, R](method: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]]) -> Operation[P, R]:
     """Makes an `async` method return its result in the blocking client, and a coroutine in the other."""
 
     @functools.wraps(method)
@@ -59,7 +47,7 @@ def operation(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]]) -> 
     return cast("Operation[P, R]", call)
 
 
-def finish(coroutine: Coroutine[Any, Any, R]) -> R:
+def finish[R](coroutine: Coroutine[Any, Any, R]) -> R:
     """Runs a coroutine that never suspends."""
     try:
         coroutine.send(None)

@@ -1,26 +1,25 @@
 """Single attempts at one node: their deadlines, and replies that are too large for one message."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from copy import deepcopy
 from time import monotonic
-from typing import TypeAlias
+
+from google.protobuf.message import Message
 
 from merganser import errors
-from merganser._decode import protocol_error, too_large
+from merganser._decode import TOO_OLD, protocol_error, too_large
 from merganser._health import Health
 from merganser._lookup import Lookup
 from merganser._pipeline import Fields
-from merganser._transport import NOW, Method, Reply, Transport
+from merganser._transport import NOW, Method, Transport
 from merganser._wait import store_by
 from merganser.v1 import kv_pb2 as kv
 from merganser.v1.cluster_pb2 import TopologyReply, TopologyRequest
 
-BatchableRequest: TypeAlias = kv.PutRequest | kv.DeleteRequest | kv.ApplyRequest
-WriteRequest: TypeAlias = BatchableRequest | kv.PatchRequest
-ReadRequest: TypeAlias = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.OutcomeRequest
+type BatchableRequest = kv.PutRequest | kv.DeleteRequest | kv.ApplyRequest
+type WriteRequest = BatchableRequest | kv.PatchRequest
+type ReadRequest = kv.GetRequest | kv.QueryRequest | kv.ScanRequest | kv.OutcomeRequest
 
 _GET = Method("Kv/Get", kv.GetRequest, kv.GetReply, fields=Fields("get", "get"))
 _GET_STREAM = Method("Kv/GetStream", kv.GetRequest, kv.GetFrame, "unary_stream")
@@ -50,7 +49,7 @@ class Node:
         self._clock_lookup = Lookup[tuple[kv.NowReply, float]](transport.address, blocking=blocking)
         self._topology_lookup = Lookup[TopologyReply](transport.address, blocking=blocking)
 
-    async def read(self, method: Method[Reply], request: ReadRequest, limit: float) -> Reply:
+    async def read[Reply: Message](self, method: Method[Reply], request: ReadRequest, limit: float) -> Reply:
         request.timeout_ms = timeout_ms(limit)
         return await self.transport.call(method, request, limit)
 
@@ -108,7 +107,7 @@ class Node:
         boot, running_ms = reading.moment.session, reading.moment.running_ms
         if may_fail_over and not reading.cancels_duplicate_operations:
             may_fail_over = not any(isinstance(request, kv.ApplyRequest) for request in requests)
-        stored_by = store_by(can_be_limited=may_fail_over and reading.heeds_store_by)
+        stored_by = store_by(can_be_limited=may_fail_over)
         wait_ms = timeout_ms(deadline - now)
         for request in requests:
             request.timeout_ms = wait_ms
@@ -116,8 +115,7 @@ class Node:
             until.session = boot
             until.running_ms = running_ms + int((now - read_at) * 1000) + wait_ms
             until.store_by_ms = 0 if stored_by is None else running_ms + int((stored_by - read_at) * 1000)
-            is_markable = not isinstance(request, kv.ApplyRequest) or request.retry_of_ms_ago
-            if first_sent is not None and is_markable:
+            if first_sent is not None and request.retry_of_ms_ago:
                 request.retry_of_ms_ago = max(int((now - first_sent) * 1000), 1)
         return deadline - now
 
@@ -138,7 +136,7 @@ class Node:
     def cancels_duplicates(self, request: object) -> bool:
         """Returns whether the node has said that attempts of this write at several nodes count once."""
         clock = self._clock
-        if clock is None or not clock[0].heeds_store_by:
+        if clock is None:
             return False
         return clock[0].cancels_duplicate_operations or not isinstance(request, kv.ApplyRequest)
 
@@ -150,6 +148,8 @@ class Node:
             reply = await self.transport.call(NOW, kv.NowRequest(), limit)
             if not reply.HasField("moment"):
                 raise protocol_error(f"{self.transport.address}: the reply to `Now` has no time")
+            if not reply.heeds_store_by:
+                raise protocol_error(f"{self.transport.address}: {TOO_OLD}")
         except (errors.Unavailable, errors.ServerError) as error:
             # Whatever became of this call, the write was not sent.
             raise errors.Unavailable(str(error), sent=False) from None
@@ -159,9 +159,8 @@ class Node:
 
 def note_unknown_effect(request: WriteRequest) -> None:
     """Prepares a write for the attempts after one that may have been applied."""
-    if isinstance(request, kv.ApplyRequest):
-        # A key remembers a limited number of marks, so `Node.stamp` marks an operation only from now on.
-        request.retry_of_ms_ago = 1
+    # A busy key may answer a marked retry with `Uncertain`, so `Node.stamp` marks a write only from now on.
+    request.retry_of_ms_ago = 1
 
 
 def _without_base(request: WriteRequest) -> WriteRequest | None:

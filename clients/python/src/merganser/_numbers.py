@@ -1,7 +1,5 @@
 """Keeps the digits of the JSON numbers that an update does not touch."""
 
-from __future__ import annotations
-
 import re
 import secrets
 

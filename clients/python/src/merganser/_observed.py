@@ -4,12 +4,9 @@ Its later operations name them, so that a removal takes the client's own additio
 to receive them.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterable
-from typing import TypeAlias
 
 from merganser.v1.kv_pb2 import ApplyRequest, Dot
 
@@ -18,7 +15,7 @@ _KEYS_MIN = 8192
 # The protocol's limit on the dots of one operation.
 _DOTS_MAX = 16
 
-_Name: TypeAlias = tuple[str, bytes, bytes]
+type _Name = tuple[str, bytes, bytes]
 
 
 def latest(dots: Iterable[Dot]) -> list[Dot]:

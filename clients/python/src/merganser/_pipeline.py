@@ -1,7 +1,5 @@
 """Decides which requests to one node share a stream. docs/decisions/pipelining.md gives the reasons."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os
@@ -10,7 +8,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from time import monotonic
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
@@ -20,10 +18,8 @@ from merganser._http2 import Connection
 from merganser._retry import jitter
 from merganser._settings import Settings
 from merganser._stream import Request, Result, Stream
-from merganser._wait import may_leave, on_leave
+from merganser._wait import on_leave
 from merganser.v1.kv_pb2 import PipelineRequest
-
-Reply = TypeVar("Reply", bound=Message)
 
 # A stream is opened after this many requests have overlapped with others, so that a useless one costs little.
 _OVERLAPS_TO_OPEN = 32
@@ -31,8 +27,6 @@ _OVERLAPS_TO_OPEN = 32
 _MESSAGE_BYTES_MAX = 32 << 10
 # How many seconds reads use unary calls after a larger reply.
 _LARGE_REPLIES_FOR = 1
-# How many seconds writes use unary calls after a stream has turned out to lead to another node.
-_OTHER_NODE_FOR = 60
 # The seconds between streams that fail to open. They double, because each failure costs a connection.
 _BACKOFF_MIN = 0.1
 _BACKOFF_MAX = 10
@@ -62,7 +56,6 @@ class Pipeline:
         self._ids = itertools.count(1)
         self._overlaps = itertools.count(1)
         self._large_replies_until = 0.0
-        self._other_node_until = 0.0
         # Only the event loop changes the rest.
         self._connections: list[Connection] = []
         self._current: Stream | None = None
@@ -71,7 +64,7 @@ class Pipeline:
         self._backoff = _BACKOFF_MIN
         self._reopen_at = 0.0
 
-    async def call(
+    async def call[Reply: Message](
         self, fields: Fields, request: Message, limit: float, unary: Callable[[float], Awaitable[Reply]]
     ) -> Reply:
         """Sends a request on a stream, or else with `unary`, which takes the seconds that remain."""
@@ -89,12 +82,6 @@ class Pipeline:
             if result is None:
                 reply = await unary(now + limit - monotonic())
                 size = reply.ByteSize() if is_read else 0
-            elif not is_read and result[0].problem.HasField("late") and not may_leave():
-                # The write's deadline is on the clock of the node that unary calls reach. A balancer may have
-                # given the stream's connection to another one, which before release 0.1.4 cannot convert it.
-                reply = await unary(now + limit - monotonic())
-                self._other_node_until = monotonic() + _OTHER_NODE_FOR
-                return reply
             else:
                 reply, size = _unwrap(result[0], fields), result[1]
             if is_read and size > _MESSAGE_BYTES_MAX:
@@ -118,7 +105,7 @@ class Pipeline:
             await asyncio.shield(connection.closed)
 
     def _admits(self, request: Message, is_read: bool, now: float) -> bool:
-        if now < (self._large_replies_until if is_read else self._other_node_until):
+        if is_read and now < self._large_replies_until:
             return False
         if self._current is None and not self._is_forced and next(self._overlaps) % _OVERLAPS_TO_OPEN:
             return False

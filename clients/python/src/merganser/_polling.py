@@ -4,23 +4,22 @@ A `Poller` finds a node with a poll that returns at once, and which is retried l
 long polls at that node until one fails. A poll also fails if its node hangs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Generic
+
+from google.protobuf.message import Message
 
 from merganser import errors
 from merganser._node import Node, timeout_ms
 from merganser._retry import is_retryable, jitter
 from merganser._scope import Scope
-from merganser._transport import Method, Reply
+from merganser._transport import Method
 from merganser.v1 import kv_pb2 as kv
 
 # The seconds for which a node may hold a poll while nothing changes.
 _WAIT = 60
 
 
-class Poller(Generic[Reply]):
+class Poller[Reply: Message]:
     """Sends the polls of one watch or feed, which keeps the cursor of `request` up to date."""
 
     def __init__(
@@ -70,6 +69,7 @@ class Poller(Generic[Reply]):
             return item.reply
         scope = self._scope
         get = scope.get_request((item.key, item.sort_key))
+        get.ClearField("session")
         # Without the item's context, the get could miss a write that only the polled node has yet.
         get.at_least[:] = [item.context] if item.context else []
         reply = await scope.cluster.read(lambda node, limit: node.get(get, limit), scope.timeout)

@@ -1,28 +1,21 @@
 """Decides whether, where and when to retry, and which error to report. It does no I/O.
 
-The shared tables in `clients/conformance` define these rules.
+The node advises whether and where. The shared tables in `clients/conformance` define the rest.
 """
 
-from __future__ import annotations
-
-import math
 import random
 from typing import NamedTuple
 
 from merganser import errors
-from merganser._decode import INTERNAL
-from merganser.v1.kv_pb2 import Resolution, Unresolved
+from merganser.v1.kv_pb2 import Problem, Resolution, Unresolved
 
 _PAUSE = 0.02
 _PAUSE_MAX = 1.0
-# The reason by which nodes before release 0.1.4 report `CAUSE_TIMED_OUT`.
-_RELEASED_TIMEOUT_REASON = "no answer before the request's deadline"
 # With fewer seconds left, the attempt that the plugin outlasted already had about all of them.
 _SLOW_ATTEMPT_MIN = 1.0
 
 # Conditions of one node that will not pass within a request's timeout. Each node is tried once.
-_LOCAL = (errors.DiskFull, errors.ClockSkew, errors.Stale, errors.UnknownSeal)
-_TRANSIENT = (errors.Unavailable, errors.Late, errors.NotServing)
+_LOCAL = (errors.DiskFull, errors.ClockSkew, errors.Stale, errors.UnknownSeal, errors.ServerError)
 
 
 # The global generator would disturb an application that seeds it, and would be the same in forked workers.
@@ -53,34 +46,31 @@ def next_step(
     """
     if attempts >= attempts_max:
         return None
+    if is_plugin_timeout(error):
+        return Step(node, 0) if left >= _SLOW_ATTEMPT_MIN else None
     other, first_round = (node + 1) % nodes, attempts < nodes
+    if not is_retryable(error) or (isinstance(error, _LOCAL) and not first_round):
+        return None
     pause = min(_PAUSE * (1 << min(attempts - 1, 16)), _PAUSE_MAX) * (1 + jitter) / 2
-    if first_round and (isinstance(error, _LOCAL + _TRANSIENT) or _is_internal(error)):
-        step = Step(other, 0)
-    elif isinstance(error, errors.NotEnoughReplicas):
-        # One such node may be partitioned. After a second one, the replicas are probably down.
-        step = Step(other, 0 if first_round and attempts == 1 else pause)
-    elif isinstance(error, (*_TRANSIENT, errors.NoMajority)):
-        step = Step(other, pause)
-    elif isinstance(error, errors.Uncertain) and not error.forgotten:
+    if error._retry == Problem.RETRY_SAME_NODE:
         # This node recognizes the request id, but may be cut off from its peers.
-        step = Step(other if cancels_duplicates and error._unacknowledged else node, pause)
+        moves = cancels_duplicates and isinstance(error, errors.Uncertain) and error._unacknowledged
+        step = Step(other if moves else node, pause)
     elif isinstance(error, errors.Overloaded | errors.KeyTooHot):
         step = Step(other, max(pause, error.retry_after_ms / 1000))
-    elif is_plugin_timeout(error) and left >= _SLOW_ATTEMPT_MIN:
-        step = Step(node, 0)
+    elif isinstance(error, errors.NoMajority) or (
+        isinstance(error, errors.NotEnoughReplicas) and attempts > 1
+    ):
+        # One such node may be partitioned. After a second one, the replicas are probably down.
+        step = Step(other, pause)
     else:
-        return None
+        step = Step(other, 0 if first_round else pause)
     return step if step.pause < left else None
 
 
 def is_plugin_timeout(failure: errors.Error | Resolution) -> bool:
     """Returns whether an attempt ran out of time while the plugin was at work."""
-    if not isinstance(failure, errors.Unresolved | Resolution):
-        return False
-    if failure.cause == Unresolved.CAUSE_UNSPECIFIED:
-        return failure.reason == _RELEASED_TIMEOUT_REASON
-    return failure.cause == Unresolved.CAUSE_TIMED_OUT
+    return isinstance(failure, errors.Unresolved | Resolution) and failure.cause == Unresolved.CAUSE_TIMED_OUT
 
 
 def attempt_limit(failures: list[errors.Error], left: float, attempt_timeout: float) -> float:
@@ -90,14 +80,12 @@ def attempt_limit(failures: list[errors.Error], left: float, attempt_timeout: fl
 
 def is_retryable(error: errors.Error) -> bool:
     """Returns whether another attempt may have a different result."""
-    return next_step(error, attempts=1, attempts_max=2, node=0, nodes=2, left=math.inf, jitter=0) is not None
+    return error._retry != Problem.RETRY_NO or is_plugin_timeout(error)
 
 
 def may_have_had_effect(error: errors.Error) -> bool:
     """Returns whether an attempt that failed with `error` may have changed something."""
-    if isinstance(error, errors.Unavailable):
-        return error.sent
-    return isinstance(error, errors.Uncertain) or _is_internal(error)
+    return error.sent if isinstance(error, errors.Unavailable) else error._effect == Problem.EFFECT_UNKNOWN
 
 
 def write_outcome(failures: list[errors.Error]) -> errors.Error:
@@ -113,7 +101,7 @@ def write_outcome(failures: list[errors.Error]) -> errors.Error:
     with_dot = [error for error in unknown if isinstance(error, errors.Uncertain) and error.dot is not None]
     dot = with_dot[-1].dot if with_dot else None
     if isinstance(failures[-1], errors.Uncertain) and failures[-1].forgotten:
-        return errors.Uncertain(str(failures[-1]), dot=dot, forgotten=True)
+        return errors.Uncertain(str(failures[-1]), dot=dot, forgotten=True, _retry=Problem.RETRY_NO)
     cause = with_dot[-1] if with_dot else unknown[0]
     message = (
         str(cause) if isinstance(cause, errors.Uncertain) else f"the write may have been applied: {cause}"
@@ -130,7 +118,3 @@ def most_informative(failures: list[errors.Error]) -> errors.Error:
             if isinstance(error, errors.NotEnoughReplicas | errors.NoMajority):
                 return error
     return failures[-1]
-
-
-def _is_internal(error: errors.Error) -> bool:
-    return isinstance(error, errors.ServerError) and error.status == INTERNAL

@@ -1,7 +1,5 @@
 """Finds the primaries of a key; see "Client-side routing" in docs/reference/api.md. It does no I/O."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from typing import NamedTuple

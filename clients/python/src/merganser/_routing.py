@@ -1,7 +1,5 @@
 """Puts the primaries of a key first among the client's nodes, and keeps the ring up to date."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from time import monotonic
 

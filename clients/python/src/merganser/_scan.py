@@ -1,12 +1,10 @@
 """Scans of one partition in sort key order, or of a whole keyspace."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from functools import cache
-from typing import Any, Generic
+from typing import Any
 
 from merganser import errors
 from merganser._batch import batch_get
@@ -22,7 +20,7 @@ _SCAN = Method("Kv/Scan", kv.ScanRequest, kv.ScanReply)
 
 
 @dataclass(frozen=True)
-class Page(Generic[Mode]):
+class Page[Mode = Blocking]:
     """One page of a scan. It may be short or empty even if more pages follow."""
 
     items: dict[KeyParts, Entry[Mode] | errors.Error]
@@ -95,20 +93,20 @@ class Scan(Handle[Mode]):
         if not item.HasField("reply"):
             return protocol_error("a scanned key has no value")
         key = item.key, item.sort_key
-        self._scope.record_read(key, (), item.reply)
+        self._scope.session.record_read((self._scope.name, *key), (), item.reply.context)
         return Entry(self._scope, key, item.reply)
 
     def _outdated_in_session(self, page: kv.ScanReply) -> list[KeyParts]:
         """Returns the keys in the page's range of which the session knows something that the page lacks."""
         session = self._scope.session
-        if session is None or not self._request.key or self._request.HasField("query"):
+        if not session.includes_reads or not self._request.key or self._request.HasField("query"):
             return []
         shown = {item.sort_key: item.reply.context for item in page.items}
         return [
-            key
-            for key in session.keys_of(self._request.key)
-            if page.sort_from <= key[1] and (not page.sort_to or key[1] < page.sort_to)
-            if session.known(key) != [shown.get(key[1])]
+            name[1:]
+            for name in session.names_in(self._request.key)
+            if page.sort_from <= name[2] and (not page.sort_to or name[2] < page.sort_to)
+            if session.known(name).contexts != (shown.get(name[2]),)
         ]
 
 

@@ -1,24 +1,23 @@
 """Builds and sends the requests for single keys of one keyspace, with the options of one handle."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from time import monotonic
 from typing import Literal, TypeAlias, TypedDict
 
+from google.protobuf.message import Message
+
 from merganser import errors
 from merganser._cluster import Cluster
 from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
-from merganser._decode import check_resolved, invalid, protocol_error
-from merganser._missing import check_missing
+from merganser._decode import TOO_OLD, check_resolved, invalid, protocol_error
 from merganser._node import Node, ReadRequest, WriteRequest
 from merganser._observed import latest
 from merganser._pipeline import Fields
 from merganser._retry import is_plugin_timeout, write_outcome
-from merganser._session import CONTEXTS_MAX, Session
+from merganser._session import Session
 from merganser._settings import Duration, check_names, milliseconds, timeout_seconds
-from merganser._transport import Method, Reply
+from merganser._transport import Method
 from merganser.v1 import kv_pb2 as kv
 
 Quorum: TypeAlias = Literal["one", "quorum", "all", "local_one", "local_quorum", "each_quorum"] | int
@@ -101,9 +100,7 @@ class PendingWrite:
 class Scope:
     """A keyspace's name, options and session."""
 
-    def __init__(
-        self, cluster: Cluster, name: str, options: KeyspaceOptions, session: Session | None
-    ) -> None:
+    def __init__(self, cluster: Cluster, name: str, options: KeyspaceOptions, session: Session) -> None:
         check_names(options, KeyspaceOptions.__annotations__)
         self.cluster = cluster
         self.name = to_bytes("keyspace", name).decode(errors="replace")
@@ -125,8 +122,9 @@ class Scope:
         request = kv.GetRequest(keyspace=self.name, key=key[0], sort_key=key[1], read=self.read_quorum)
         if siblings:
             request.want = kv.WANT_SIBLINGS
-        if after or self.session is not None:
-            request.at_least.extend(self._at_least(key, after))
+        if after:
+            request.at_least.append(opaque_bytes("after", after))
+        self._add_session(request)
         return request
 
     def put_request(
@@ -189,7 +187,7 @@ class Scope:
         if not context and (if_unchanged or base is not None):
             raise errors.ContextRequired("`if_unchanged` and `base` require the context of a document")
         text = patch if isinstance(patch, str | bytes | bytearray | memoryview) else to_json(patch)
-        return kv.PatchRequest(
+        request = kv.PatchRequest(
             keyspace=self.name,
             key=key[0],
             sort_key=key[1],
@@ -203,6 +201,9 @@ class Scope:
             request_id=self._request_id(request_id),
             may_be_retry=request_id is not None,
         )
+        if not context:
+            self._add_session(request)
+        return request
 
     def delete_request(
         self,
@@ -274,44 +275,32 @@ class Scope:
                 raise errors.Unresolved(resolution.reason, cause=kv.Unresolved.CAUSE_TIMED_OUT)
             return reply
 
-        deadline = deadline or self.deadline()
         try:
-            reply = await self.cluster.read(attempt, self.timeout, request, deadline)
-        except errors.Error as error:
+            reply = await self.cluster.read(attempt, self.timeout, request, deadline or self.deadline())
+        except errors.Error:
             if not unmerged:
-                self.record_failure(request, error)
                 raise
             reply = unmerged[-1]
-        reply = await check_missing(self.cluster, request, reply, Node.get, deadline)
-        if self.session is not None or request.at_least:
-            self.record_read((request.key, request.sort_key), request.at_least, reply)
+        self.record_read(request, reply)
         return reply
 
-    async def read(self, method: Method[Reply], request: ReadRequest) -> Reply:
+    async def read[Reply: Message](self, method: Method[Reply], request: ReadRequest) -> Reply:
         return await self.cluster.read(
             lambda node, limit: node.read(method, request, limit), self.timeout, request, self.deadline()
         )
 
     async def query(self, key: KeyParts, path: Data, *, after: bytes = b"") -> bytes | None:
-        at_least = self._at_least(key, after)
         request = kv.QueryRequest(
             keyspace=self.name,
             key=key[0],
             sort_key=key[1],
             path=value_bytes("path", path),
             read=self.read_quorum,
-            at_least=at_least,
+            at_least=[opaque_bytes("after", after)] if after else [],
         )
-        deadline = self.deadline()
-        try:
-            reply = await self.read(_QUERY, request)
-        except errors.Error as error:
-            self.record_failure(request, error)
-            raise
-        reply = await check_missing(
-            self.cluster, request, reply, lambda node, query, limit: node.read(_QUERY, query, limit), deadline
-        )
-        self.record_read(key, at_least, reply)
+        self._add_session(request)
+        reply = await self.read(_QUERY, request)
+        self.record_read(request, reply)
         check_resolved(reply.resolution)
         return reply.result if reply.state == kv.STATE_FOUND else None
 
@@ -338,7 +327,6 @@ class Scope:
                 request, self.timeout, first_sent, deadline=deadline or self.deadline(), on_attempt=on_attempt
             )
         except errors.Error as error:
-            self.record_failure(request, error)
             PendingWrite(self, request, began, on_written).attach(error)
             raise
         self.record_write(request, reply)
@@ -347,24 +335,19 @@ class Scope:
         return reply
 
     def record_read(
-        self, key: KeyParts, covered: Sequence[bytes], reply: kv.GetReply | kv.QueryReply
+        self, request: kv.GetRequest | kv.QueryRequest, reply: kv.GetReply | kv.QueryReply
     ) -> None:
-        if covered and not reply.heeds_at_least:
-            raise protocol_error("the node runs an earlier release that does not support sessions")
-        if self.session is not None:
-            self.session.record(key, covered, reply.context)
+        if not reply.heeds_at_least and request.at_least:
+            raise protocol_error(TOO_OLD)
+        if self.session.includes_reads or request.HasField("session"):
+            name = self.name, request.key, request.sort_key
+            self.session.record_read(name, request.session.contexts[:], reply.context)
 
     def record_write(self, request: WriteRequest, reply: kv.WriteReply) -> None:
         if isinstance(request, kv.ApplyRequest) and reply.HasField("dot"):
             self.cluster.observed.record(request, reply.dot)
-        if self.session is not None:
-            self.session.record((request.key, request.sort_key), _covered_by(request), reply.context)
-
-    def record_failure(
-        self, request: kv.GetRequest | kv.QueryRequest | WriteRequest, error: errors.Error
-    ) -> None:
-        if self.session is not None and isinstance(error, errors.InvalidContext):
-            self.session.record_invalid((request.key, request.sort_key), _covered_by(request))
+        name = self.name, request.key, request.sort_key
+        self.session.record_write(name, _covered_by(request), reply.context, reply.primary_copies)
 
     def _request_id(self, chosen: bytes | None) -> bytes:
         if chosen is None:
@@ -374,18 +357,24 @@ class Scope:
             raise invalid("request_id", f"it must have {_REQUEST_ID_BYTES} bytes, not {len(chosen)}")
         return chosen
 
-    def _at_least(self, key: KeyParts, after: bytes) -> list[bytes]:
-        known = [] if self.session is None else self.session.known(key)
-        return [*known, opaque_bytes("after", after)][-CONTEXTS_MAX:] if after else known
+    def _add_session(self, request: kv.GetRequest | kv.QueryRequest | kv.PatchRequest) -> None:
+        contexts, primary_copies = self.session.known((self.name, request.key, request.sort_key))
+        if contexts:
+            session = request.session
+            session.contexts.extend(contexts)
+            session.primary_copies = primary_copies
 
 
-def _covered_by(request: kv.GetRequest | kv.QueryRequest | WriteRequest) -> Sequence[bytes]:
-    """Returns the contexts of a request that the context of its reply covers."""
+def _covered_by(request: WriteRequest) -> Sequence[bytes]:
+    """Returns the contexts of a write that the context of its reply covers."""
+    if isinstance(request, kv.ApplyRequest):
+        return ()
+    if isinstance(request, kv.PatchRequest):
+        # A patch with a chosen id may repeat one that came before the writes of its session.
+        return () if request.may_be_retry else request.session.contexts[:]
     if isinstance(request, kv.PutRequest) and request.update_run == kv.PutRequest.UPDATE_RUN_RERUN:
         return ()  # The reply to a duplicate covers only the earlier attempt.
-    if isinstance(request, kv.PutRequest | kv.DeleteRequest):
-        return request.context, request.if_unchanged_since
-    return () if isinstance(request, kv.ApplyRequest | kv.PatchRequest) else request.at_least
+    return request.context, request.if_unchanged_since
 
 
 def _quorum(field: str, quorum: Quorum | None, strict: bool | None) -> kv.Quorum | None:

@@ -1,7 +1,5 @@
 """The settings of a client, and the checks of its addresses, certificates and token."""
 
-from __future__ import annotations
-
 import codecs
 import math
 import os
@@ -19,7 +17,7 @@ from merganser._decode import invalid, too_large
 
 Duration: TypeAlias = float | timedelta
 """Seconds, or a `timedelta`."""
-FilePath: TypeAlias = str | os.PathLike[str]
+type FilePath = str | os.PathLike[str]
 
 _TEXT_BYTES_MAX = 4 << 20
 _SECONDS_MAX = 100 * 365 * 86_400

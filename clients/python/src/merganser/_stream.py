@@ -1,12 +1,9 @@
 """One call of `Kv.Pipeline`, and the requests on it. All of this runs on one event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from time import monotonic
-from typing import TypeAlias
 
 from google.protobuf.message import DecodeError
 
@@ -14,7 +11,7 @@ from merganser import errors
 from merganser._http2 import Connection
 from merganser.v1.kv_pb2 import PipelineReply
 
-Result: TypeAlias = tuple[PipelineReply, int] | errors.Error | None
+type Result = tuple[PipelineReply, int] | errors.Error | None
 """A reply and its size, or a failure, or None if the request was not sent and needs a unary call."""
 
 # The limits of a stream. It is replaced once it has reached half of any of them.

@@ -1,7 +1,5 @@
 """gRPC calls to one node, blocking or with asyncio. All network I/O of this package begins here."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
@@ -10,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Generic, Literal, TypeVar, cast
+from typing import Any, Literal, cast
 
 import grpc
 from google.protobuf.message import Message
@@ -21,8 +19,6 @@ from merganser._pipeline import Fields, Pipeline
 from merganser._settings import Settings
 from merganser._wait import has_left, may_leave, on_leave
 from merganser.v1 import kv_pb2 as kv
-
-Reply = TypeVar("Reply", bound=Message)
 
 _LOOPBACK_PREFIXES = ("localhost:", "127.", "[::1]:")
 _USE_PROXY = "grpc.enable_http_proxy"
@@ -36,7 +32,7 @@ _RECONNECT_SECONDS = 4
 
 
 @dataclass(frozen=True, eq=False)
-class Method(Generic[Reply]):
+class Method[Reply: Message]:
     """A method of the package `merganser.v1`."""
 
     name: str
@@ -79,7 +75,7 @@ class Transport:
         may_pipeline = _may_pipeline(address, settings, blocking=blocking)
         self._pipeline = Pipeline(address, settings, blocking=blocking) if may_pipeline else None
 
-    def call(
+    def call[Reply: Message](
         self, method: Method[Reply], request: Message | Iterator[Message], timeout: float
     ) -> Awaitable[Reply]:
         """Sends a request that has one reply."""
@@ -89,7 +85,7 @@ class Transport:
             method.fields, request, timeout, lambda left: self._call(method, request, left)
         )
 
-    async def _call(
+    async def _call[Reply: Message](
         self, method: Method[Reply], request: Message | Iterator[Message], timeout: float
     ) -> Reply:
         channel = self._cancellable_channel() if self._blocking and may_leave() else self._channel
@@ -114,7 +110,7 @@ class Transport:
             raise
         return reply
 
-    async def stream(
+    async def stream[Reply: Message](
         self,
         method: Method[Reply],
         request: Message,
@@ -151,7 +147,7 @@ class Transport:
         finally:
             call.cancel()
 
-    async def poll(
+    async def poll[Reply: Message](
         self,
         method: Method[Reply],
         request: Message,

@@ -1,10 +1,8 @@
 """Typed views of single keys, for the built-in counter, set, map and JSON plugins."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from merganser._data import Key, from_json, key_parts, to_json, unexpected_value
 from merganser._decode import invalid, protocol_error
@@ -16,8 +14,6 @@ from merganser._scope import Scope
 from merganser._settings import Duration
 from merganser._update import Change, call_change, update
 from merganser.v1.kv_pb2 import STATE_FOUND, Dot, WriteMerge, WriteReply
-
-T = TypeVar("T")
 
 
 class _View(Handle[Mode]):
@@ -36,11 +32,11 @@ class _View(Handle[Mode]):
         if reply.HasField("dot"):
             self._dots = latest([*self._dots, reply.dot])
 
-    async def _query(self, path: str, kind: type[T]) -> T:
+    async def _query[T](self, path: str, kind: type[T]) -> T:
         """Returns a query's JSON result, or the empty value of `kind` for a missing key."""
         return self._parse(await self._scope.query(self._key, path), kind)
 
-    def _parse(self, result: bytes | None, kind: type[T]) -> T:
+    def _parse[T](self, result: bytes | None, kind: type[T]) -> T:
         value = kind() if result is None else from_json(result)
         if not isinstance(value, kind):
             name = type(self).__name__.lower()
@@ -64,7 +60,7 @@ class Counter(_View[Mode]):
         )
         reply = await self._scope.write(request, self._observe)
         if not reply.HasField("answer"):
-            raise protocol_error("the amount was added, but a node of an earlier release returns no total")
+            raise protocol_error("the amount was added, but the reply has no total")
         # Only a retry can find that the counter has expired since.
         return self._parse(reply.answer.result if reply.answer.state == STATE_FOUND else None, int)
 

@@ -1,12 +1,10 @@
 """Read-modify-write, for values and for documents."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from time import monotonic, time
-from typing import Any, TypeAlias, TypeVar
+from time import monotonic
+from typing import Any
 
 from merganser import errors
 from merganser._data import Data, KeyParts
@@ -17,9 +15,7 @@ from merganser._scope import PendingWrite, Scope
 from merganser._settings import Duration
 from merganser.v1 import kv_pb2 as kv
 
-A = TypeVar("A")
-R = TypeVar("R")
-Change: TypeAlias = Callable[[A], R | Awaitable[R]]
+type Change[A, R] = Callable[[A], R | Awaitable[R]]
 """The function of an update. In the asyncio client it may be a coroutine function."""
 
 _ROUNDS_MAX = 100
@@ -37,7 +33,7 @@ class _UncertainEdit:
     entry: Entry[Any]
 
 
-async def call_change(scope: Scope, change: Change[A, R], argument: A) -> R:
+async def call_change[A, R](scope: Scope, change: Change[A, R], argument: A) -> R:
     result = change(argument)
     if not isinstance(result, Awaitable):
         return result
@@ -87,7 +83,7 @@ async def update(
         request = put_request(entry, value, if_unchanged)
         if earlier is not None:
             request.request_id, request.update_run = earlier.error.request_id, kv.PutRequest.UPDATE_RUN_RERUN
-        elif entry._reply.accepts_reruns and if_unchanged is not False:
+        elif entry._reply.merges_at_write and if_unchanged is not False:
             request.update_run = kv.PutRequest.UPDATE_RUN_FIRST
         await entry._write(request, first_sent=earlier.write.first_sent if earlier else None)
 
@@ -101,7 +97,7 @@ async def update(
                 try:
                     await entry._write(request)
                     continue
-                except (errors.Changed, errors.Uncertain):
+                except errors.Changed, errors.Uncertain:
                     # The caller would take `Uncertain` for the edit's outcome. The next read settles it.
                     pass
             else:
@@ -111,7 +107,7 @@ async def update(
                     break
                 except errors.Uncertain as error:
                     was_rerun, earlier = earlier is not None, None
-                    may_rerun = error._last_was_changed and (was_rerun or reply.accepts_reruns)
+                    may_rerun = error._last_was_changed and (was_rerun or reply.merges_at_write)
                     if not may_rerun or not isinstance(error._pending, PendingWrite):
                         raise
                     earlier = _UncertainEdit(error, error._pending, entry)
@@ -145,15 +141,13 @@ async def update(
 
 def _keep_expiry(request: kv.PutRequest, versions: list[kv.Sibling]) -> None:
     """Makes a put expire with the last of the versions that it replaces, as a plugin's resolution does."""
-    if not versions or not all(version.HasField("expires_at_ms") for version in versions):
+    if not versions:
         return
     expiries = [version.expires_at_ms for version in versions]
     if 0 in expiries:
         request.ttl_ms = 0
         return
     request.expires_at_ms = max(expiries)
-    # Nodes of earlier releases know only this field, which depends on the client's clock.
-    request.ttl_ms = max(request.expires_at_ms - int(time() * 1000), 1)
 
 
 def _common_content_type(versions: list[kv.Sibling]) -> str:

@@ -1,7 +1,5 @@
 """Lets `Health` cancel the call for which an attempt waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass

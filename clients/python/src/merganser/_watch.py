@@ -1,7 +1,5 @@
 """Watches of one key or of a range of one partition. `_polling` fetches the replies."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from merganser import errors

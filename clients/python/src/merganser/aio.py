@@ -3,10 +3,8 @@
 Errors and all other types are those of the package `merganser`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Unpack
 
 from merganser import (
     _admin,
@@ -27,8 +25,6 @@ from merganser._settings import ConnectOptions, Settings
 
 # At run time, both clients use the same classes.
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     Admin = _admin.Admin[Asyncio]
     Client = _client.Client[Asyncio]
     Conflicts = _conflicts.Conflicts[Asyncio]

@@ -1,7 +1,5 @@
 """Why a request failed. Only `Uncertain` and `UncertainChange` mean that it may have changed something."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from merganser.v1 import kv_pb2
@@ -13,6 +11,9 @@ class Error(Exception):
 
     code: ClassVar[str]
     """A stable name, which is the same in the clients for other languages."""
+    # The node's advice. A subclass has its own defaults if this client also raises it by itself.
+    _retry: int = kv_pb2.Problem.RETRY_NO
+    _effect: int = kv_pb2.Problem.EFFECT_NONE
 
     def __init__(self, message: str, **fields: object) -> None:
         super().__init__(message)
@@ -32,6 +33,8 @@ class Uncertain(Error):
     """The dot that the write has if it takes effect, if a node reported it."""
     forgotten: bool = False
     """The key no longer shows whether the write took effect. No retry can find out, so read the key."""
+    _retry = kv_pb2.Problem.RETRY_SAME_NODE
+    _effect = kv_pb2.Problem.EFFECT_UNKNOWN
     _unacknowledged: bool = False
     _last_was_changed: bool = False
     _pending: object = None
@@ -55,6 +58,7 @@ class Unavailable(Error):
     code = "unavailable"
     sent: bool
     """Whether a node may have received the request. A write raises `Uncertain` in that case."""
+    _retry = kv_pb2.Problem.RETRY_OTHER_NODE
 
 
 class NotEnoughReplicas(Error):
@@ -80,7 +84,7 @@ class Changed(Error):
     context: bytes
     """Covers the current versions; a write with it discards them unseen. Empty if it was too large."""
     conclusive: bool = False
-    """Whether an atomic keyspace has ruled out that an earlier attempt of this write took effect."""
+    """Whether the cluster has ruled out that an earlier attempt of this write took effect."""
 
 
 class Unresolved(Error):

@@ -210,18 +210,14 @@ fn an_oversized_message_is_not_sent_and_its_waiter_gets_an_error() {
 }
 
 #[test]
-fn a_limit_that_does_not_bind_is_noticed() {
-    use crate::base::mutant::Mutant::{KeyOutgrowsRecord, StaleContextPassesLimit};
-    for (mutant, siblings_max, capacity) in [(KeyOutgrowsRecord, 64, 16), (StaleContextPassesLimit, 3, 3)] {
-        for (mutant, expected) in [(None, capacity), (Some(mutant), capacity + 1)] {
-            let mut cluster = Cluster::new(1);
-            cluster.keyspace_with("k", Settings { siblings_max, ..Settings::new(Policy::Siblings) });
-            cluster.nodes[0].node_services.config.mutant = mutant;
-            let first = cluster.wrote(0, Level::One, "first", Basis::Blind).context;
-            for number in 0..=capacity {
-                cluster.put(0, Level::One, &large(number), Basis::Context(first.clone()));
-            }
-            assert_eq!(held(&cluster), [expected], "{mutant:?}");
+fn puts_with_a_stale_context_stop_at_the_size_and_sibling_limits() {
+    for (siblings_max, capacity) in [(64, 16), (3, 3)] {
+        let mut cluster = Cluster::new(1);
+        cluster.keyspace_with("k", Settings { siblings_max, ..Settings::new(Policy::Siblings) });
+        let first = cluster.wrote(0, Level::One, "first", Basis::Blind).context;
+        for number in 0..=capacity {
+            cluster.put(0, Level::One, &large(number), Basis::Context(first.clone()));
         }
+        assert_eq!(held(&cluster), [capacity]);
     }
 }

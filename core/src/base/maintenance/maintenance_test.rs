@@ -105,17 +105,15 @@ fn conflicts_that_were_given_up_are_settled_after_an_operator_says_so() {
     cluster.wrote(0, Level::All, "milk", Basis::Blind);
     cluster.wrote(1, Level::All, "eggs", Basis::Blind);
     let key = storage_key::object(crate::model::catalog::KeyspaceEntry::id_of("k"), b"key");
-    for node in 0..3 {
-        let Ok(KeyState::Causal(siblings)) = codec::state(&cluster.disks[node][&key]) else {
-            panic!("siblings")
-        };
+    for disk in &mut cluster.disks {
+        let Ok(KeyState::Causal(siblings)) = codec::state(&disk[&key]) else { panic!("siblings") };
         let last = |(dot, version): &(Dot, Version)| {
             let receipt = Receipt { merged_from: vec![*dot], plugin: UNION, epoch: 1, generation: 8 };
             (*dot, Version { receipt: Some(receipt), ..version.clone() })
         };
         let versions = siblings.iter().map(last).collect();
         let state = KeyState::Causal(Siblings::from_parts(siblings.seen().clone(), versions).unwrap());
-        cluster.disks[node].insert(key.clone(), codec::record(&state));
+        disk.insert(key.clone(), codec::record(&state));
     }
     (0..3).for_each(|node| cluster.boot(node));
     cluster.run_for(3_000);

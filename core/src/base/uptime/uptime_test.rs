@@ -43,7 +43,10 @@ fn put(level: Level, until: Option<Uptime>) -> Request {
         until,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        lead_ms: None,
         store_by_ms: None,
+        entry: None,
+        session: None,
         operation: Operation::Put {
             value: Bytes::from_static(b"v"),
             content_type: None,

@@ -6,7 +6,7 @@
 //!   "index"              id                  the key
 //!
 //!   id      highest timestamp of the inputs │ hash of the entry
-//!   entry   format 1 │ size │ key │ delete semantics │ inputs │ bases │ plugin? │ epoch │ answer │ report?
+//!   entry   format │ size │ created? │ key │ delete semantics │ inputs │ bases │ plugin? │ epoch │ answer │ report?
 //! ```
 //!
 //! An entry names no node and no time of its own, so a repeated one overwrites itself. Part 0 is written last,
@@ -29,6 +29,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// The partition that lists all entries in order of time.
 pub const INDEX: &[u8] = b"index";
 const FORMAT: u8 = 1;
+/// The format of an entry that says when its key was created.
+const FORMAT_WITH_CREATION: u8 = 2;
 /// The epoch of an entry that no policy has answered. Those of policies start at 1.
 const BY_HAND: u64 = 0;
 /// No three-way merge nests its bases more deeply.
@@ -88,7 +90,7 @@ pub struct LogEntry {
     pub epoch: u64,
     /// The result.
     pub answer: Answer,
-    /// What a three-way plugin discarded. Since protocol 8.
+    /// What a three-way plugin discarded.
     pub report: Option<MergeReport>,
 }
 
@@ -107,6 +109,24 @@ impl LogEntry {
     pub fn expires_at(&self) -> Option<Millis> {
         let mut values = self.conflict.inputs.iter().filter(|input| input.content.is_some());
         values.try_fold(None, |latest, value| Some(latest.max(Some(value.expires_at?))))?
+    }
+
+    /// Returns whether clients may see the entry at `now`. `created` is the time of the key's creation, or `None` if the key
+    /// has no value.
+    pub fn is_served(&self, created: Option<Millis>, now: Millis) -> bool {
+        let has_expired = |input: &SiblingView| input.expires_at.is_some_and(|at| at <= now);
+        // An answer that has left the key without a value must be undoable too.
+        let has_ended_key = match &self.answer {
+            Answer::Deleted => true,
+            Answer::Value { value, .. } if self.is_by_hand() => self
+                .conflict
+                .inputs
+                .iter()
+                .any(|input| input.content.as_ref() == Some(value) && has_expired(input)),
+            Answer::Value { .. } | Answer::Siblings => false,
+        };
+        self.expires_at().is_none_or(|at| at > now)
+            && (has_ended_key || created.is_some_and(|created| created <= self.conflict.created))
     }
 
     /// Returns the time to live of rows that are written at `now`, to a log with this retention.
@@ -149,13 +169,17 @@ impl LogEntry {
 
     fn encode(&self) -> Bytes {
         let LogEntry {
-            conflict: Conflict { key, inputs, delete_semantics, bases },
+            conflict: Conflict { key, inputs, delete_semantics, bases, created },
             plugin,
             epoch,
             answer,
             report,
         } = self;
         let mut b = BytesMut::from(&[FORMAT, 0, 0, 0, 0][..]);
+        if *created > Millis(0) {
+            b[0] = FORMAT_WITH_CREATION;
+            b.varint(created.0);
+        }
         b.bytes(key);
         put_delete_semantics(&mut b, *delete_semantics);
         put_siblings(&mut b, inputs.iter().cloned());
@@ -182,7 +206,7 @@ impl LogEntry {
 
     /// Returns how many parts the entry with this part 0 has.
     pub fn part_count(first_part: &[u8]) -> Result<u16, Malformed> {
-        let Some([FORMAT, size @ ..]) = first_part.first_chunk::<5>() else {
+        let Some([FORMAT | FORMAT_WITH_CREATION, size @ ..]) = first_part.first_chunk::<5>() else {
             return Err(Malformed("log entry format"));
         };
         Ok((u32::from_be_bytes(*size) as usize).div_ceil(VALUE_BYTES_MAX) as u16)
@@ -199,6 +223,7 @@ impl LogEntry {
         let mut reader = Reader::new(encoded.slice(5..));
         let r = &mut reader;
         let conflict = Conflict {
+            created: Millis(if encoded[0] == FORMAT_WITH_CREATION { r.varint("creation")? } else { 0 }),
             key: r.bytes("key")?,
             delete_semantics: read_delete_semantics(r)?,
             inputs: read_siblings(r)?,

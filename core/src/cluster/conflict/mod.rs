@@ -4,8 +4,7 @@ mod log;
 
 pub use log::{EntryId, INDEX, LogEntry, partition};
 
-use crate::base::id::{ActorId, Dot};
-use crate::base::mutant::Mutant;
+use crate::base::id::{ActorId, Dot, Millis};
 use crate::cluster::view;
 use crate::model::catalog::{DeleteSemantics, KeyspaceEntry};
 use crate::model::plugin::{Base, PluginAnswer, PluginSibling};
@@ -32,6 +31,8 @@ pub struct Conflict {
     /// The base for merging in each of [`Conflict::siblings`] after the first, or a single [`Base::Replay`].
     /// Empty if the keyspace keeps no ancestors.
     pub bases: Vec<Base>,
+    /// When the key was created, or 0 if it had no log then.
+    pub created: Millis,
 }
 
 /// What a policy made of a conflict.
@@ -58,21 +59,17 @@ pub fn versions(entry: &Arc<KeyspaceEntry>, key: &[u8], live: &KeyState) -> Vec<
 impl Conflict {
     /// Returns the conflict in a state without expired values, if there is one.
     pub fn of(entry: &KeyspaceEntry, key: Bytes, live: &KeyState) -> Option<Conflict> {
-        Conflict::with_mutant(entry, key, live, None)
-    }
-
-    pub(crate) fn with_mutant(
-        entry: &KeyspaceEntry,
-        key: Bytes,
-        live: &KeyState,
-        mutant: Option<Mutant>,
-    ) -> Option<Conflict> {
         let KeyState::Causal(state) = live else { return None };
         let inputs = Some(view::canonical_siblings(state)).filter(|inputs| inputs.len() > 1)?;
-        let mut conflict =
-            Conflict { key, inputs, delete_semantics: entry.settings.delete_semantics, bases: Vec::new() };
+        let mut conflict = Conflict {
+            key,
+            inputs,
+            delete_semantics: entry.settings.delete_semantics,
+            bases: Vec::new(),
+            created: live.created(Millis(0)),
+        };
         if entry.settings.ancestors > 0 {
-            conflict.bases = three_way::bases(&entry.settings, state, &conflict.siblings(), mutant);
+            conflict.bases = three_way::bases(&entry.settings, state, &conflict.siblings());
         }
         Some(conflict)
     }

@@ -39,12 +39,17 @@ impl Membership {
         let Some(until) = request.until.filter(|_| !mutant!(self, LateRequestIsDone)) else {
             return Ok(timeout_ms);
         };
-        let until_ms = self.own_deadline(until)?;
-        request.until = Some(Uptime { boot_id: self.boot_id(), running_ms: until_ms });
+        let until_left_ms = self.own_deadline(until)? - self.running_ms;
+        let left_ms = timeout_ms.min(until_left_ms);
+        request.until = Some(Uptime { boot_id: self.boot_id(), running_ms: self.running_ms + left_ms });
+        if let Some(lead_ms) = request.lead_ms.take() {
+            // The part of the timeout that is used up then tells how long the request has been on its way.
+            request.timeout_ms = Some(left_ms + lead_ms.saturating_sub(until_left_ms));
+        }
         if let Some(running_ms) = store_by_ms {
             request.store_by_ms = Some(self.own_deadline(Uptime { running_ms, ..until })?);
         }
-        Ok(timeout_ms.min(until_ms - self.running_ms))
+        Ok(left_ms)
     }
 
     fn own_deadline(&self, deadline: Uptime) -> Result<u64, Problem> {

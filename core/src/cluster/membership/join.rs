@@ -394,8 +394,7 @@ impl Membership {
     /// Returns whether a message counts. Data messages do not count from a peer that is not verified yet, or
     /// whose disk is outdated or forgotten (R16).
     pub(crate) fn accepts_message(&mut self, from: NodeId, message: &Message) -> bool {
-        let counts =
-            is_control_message(message) || self.may_send_data(from) || mutant!(self, UnverifiedSpeaks);
+        let counts = is_control_message(message) || self.may_send_data(from);
         self.counters.unverified += u64::from(!counts);
         counts
     }

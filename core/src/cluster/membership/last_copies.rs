@@ -8,7 +8,6 @@
 use super::own_disk::DiskVerdict;
 use super::{Membership, Peer};
 use crate::base::id::NodeId;
-use crate::base::mutant::mutant;
 use crate::model::presence::RejoinReason;
 use crate::protocol::event::{Effect, Notice};
 use crate::runtime::step::StepContext;
@@ -53,7 +52,7 @@ impl Membership {
         };
         let waits_for: Vec<NodeId> = self.peers.iter().filter(is_doubtful).map(|(node, _)| *node).collect();
         let has_single_copies = self.has_single_copies;
-        if (waits_for.is_empty() && !has_single_copies) || mutant!(ctx, SetsAsideLastCopy) {
+        if waits_for.is_empty() && !has_single_copies {
             return false;
         }
         self.join_state.stop_serving();

@@ -3,6 +3,7 @@
 use crate::cluster::membership::RejoinReason;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level};
+use crate::protocol::admin::AdminRequest;
 use crate::protocol::event::Notice;
 use crate::scenario::{Cluster, values};
 
@@ -79,21 +80,14 @@ fn nodes_restored_from_rolling_copies_keep_their_data_and_serve_it_once_an_opera
         }
         cluster.run_for(60_000);
         assert_eq!((&cluster.empty[..], alerts(&cluster)), (&[][..], Vec::new()), "{order:?}");
-        assert!(cluster.nodes.iter().all(|node| node.membership.is_intact()), "{order:?}");
         assert_eq!(readable_keys(&mut cluster), KEYS);
-    }
-}
 
-#[test]
-fn without_the_wait_several_of_those_nodes_set_their_data_aside() {
-    let mut cluster = with_rolling_copies();
-    for node in (0..5).rev() {
-        cluster.boot(node);
-        cluster.nodes[node].node_services.config.mutant =
-            Some(crate::base::mutant::Mutant::SetsAsideLastCopy);
+        cluster.admin_request(0, AdminRequest::Recover { lost: Vec::new() });
+        cluster.run_for(30_000);
+        assert!(cluster.nodes.iter().all(|node| node.membership.is_intact()), "{order:?}");
+        cluster.key = "new".into();
+        cluster.wrote(0, Level::All, "checked", Basis::Absent);
     }
-    cluster.run_for(5_000);
-    assert!(cluster.empty.len() >= 2, "{:?}", cluster.empty);
 }
 
 /// Starts node 0 on a copy of its disk from before its last boot.

@@ -50,12 +50,6 @@ impl Membership {
                 false => self.add_peer(ctx, role, layout),
             }
         }
-        let is_per_member = metadata.catalog.protocol() >= Protocol::V4;
-        self.records_dirty |=
-            std::mem::replace(&mut self.records.is_per_member, is_per_member) != is_per_member;
-        let has_tick_records = metadata.catalog.protocol() >= Protocol::V9;
-        self.records_dirty |=
-            std::mem::replace(&mut self.records.has_tick_records, has_tick_records) != has_tick_records;
         self.departed_actors =
             layout.departed.iter().flat_map(|departed| departed.actors.iter().copied()).collect();
         self.index_dead_actors();

@@ -286,7 +286,7 @@ impl Membership {
             dead_actors: BTreeSet::new(),
             deaths: 0,
             due: Millis(0),
-            records_dirty: false,
+            records_dirty: true,
             records: records::Records::default(),
             downtime_stored_ms: 0,
             ticked_ms: 0,

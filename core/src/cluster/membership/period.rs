@@ -80,7 +80,7 @@ impl Membership {
         let nodes: Vec<NodeId> = self.peers.keys().copied().collect();
         // An isolated node must not count the others' downtime, because they may still reach each other
         // (R16).
-        let may_forget = self.hears_majority() || mutant!(ctx, MinorityForgets);
+        let may_forget = self.hears_majority();
         let partitioned = self.partitioned_datacenters();
         for node in nodes {
             let is_up = self.state_of(node) == MemberState::Up;

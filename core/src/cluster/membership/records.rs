@@ -1,11 +1,8 @@
 //! Stores what this node knows of the members. Only records that have changed are written, so that one
 //! member's tick does not rewrite all.
 //!
-//! - Until the cluster is finalized, a single record holds all members and the timestamp bound, because older
-//!   releases read that.
-//! - Afterwards, each member and the bound have their own record. The first such batch removes the single
-//!   record.
-//! - From protocol 9 on, each member also has a [`TickRecord`], and a new tick rewrites only that.
+//! The timestamp bound has one record. Each member has its own, and a [`TickRecord`], which is all that a new tick
+//! rewrites. A disk may instead have a single record of all members and the bound, which the first batch removes.
 //!
 //! Changes are found by comparison. A changed record is included in every batch until one that contains it
 //! succeeds. Storage preserves the order of writes, so everything known so far is durable once any batch is
@@ -31,11 +28,6 @@ const RECORDS_MAX: usize = 4 * MEMBERS_MAX;
 /// The intended contents of the member records, and how much of that is written.
 #[derive(Default)]
 pub(super) struct Records {
-    /// Whether each member has its own record, because no node can be rolled back to a release that needs the
-    /// single record.
-    pub(super) is_per_member: bool,
-    /// Whether ticks have their own records, which releases before protocol 9 cannot read.
-    pub(super) has_tick_records: bool,
     /// The intended contents of each member's own record, to which its tick record applies.
     bases: BTreeMap<NodeId, StoredMember>,
     by_key: BTreeMap<Bytes, IntendedRecord>,
@@ -80,9 +72,7 @@ impl ScanProgress {
 impl Records {
     /// Returns what a member's own record should hold: the same as before, if a tick record can supply the rest.
     fn base_for(&self, latest: &StoredMember) -> StoredMember {
-        if self.has_tick_records
-            && let Some(base) = self.bases.get(&latest.entry.node)
-        {
+        if let Some(base) = self.bases.get(&latest.entry.node) {
             let mut recalled = base.clone();
             TickRecord::new(&base.entry, &latest.entry).apply(&mut recalled.entry);
             if recalled == *latest {
@@ -210,28 +200,21 @@ impl Membership {
     }
 
     fn record_with_stamp_bound(&self) -> (Bytes, Bytes) {
-        let (key, members) = match self.records.is_per_member {
-            true => (storage_key::stamp_bound(), BTreeMap::new()),
-            false => (storage_key::members(), self.stored_members().collect()),
-        };
-        (key, MemberRecord { members, stamped_ms: self.stamp_bound.until_ms }.encode())
+        let record = MemberRecord { members: BTreeMap::new(), stamped_ms: self.stamp_bound.until_ms };
+        (storage_key::stamp_bound(), record.encode())
     }
 
     /// Sets the intended records to what is known now.
     fn update_records(&mut self) {
         let mut bases = BTreeMap::new();
         let mut bodies = BTreeMap::from([self.record_with_stamp_bound()]);
-        if self.records.is_per_member {
-            for (node, latest) in self.stored_members() {
-                let base = self.records.base_for(&latest);
-                if self.records.has_tick_records {
-                    let tick = TickRecord::new(&base.entry, &latest.entry);
-                    bodies.insert(storage_key::member_tick(node), tick.encode());
-                }
-                let alone = MemberRecord { members: [(node, base)].into(), stamped_ms: 0 };
-                bodies.insert(storage_key::member(node), alone.encode());
-                bases.extend(alone.members);
-            }
+        for (node, latest) in self.stored_members() {
+            let base = self.records.base_for(&latest);
+            let tick = TickRecord::new(&base.entry, &latest.entry);
+            bodies.insert(storage_key::member_tick(node), tick.encode());
+            let alone = MemberRecord { members: [(node, base)].into(), stamped_ms: 0 };
+            bodies.insert(storage_key::member(node), alone.encode());
+            bases.extend(alone.members);
         }
         self.records.bases = bases;
         self.records.replace_all(bodies);

@@ -1,10 +1,8 @@
-//! Tests of the member records across restarts, finalization, failed writes and damage.
+//! Tests of the member records across restarts, failed writes and damage.
 
 use super::*;
 use crate::cluster::membership::BootInfo;
-use crate::model::catalog::{Policy, Protocol, Settings};
-use crate::model::request::{Basis, Level};
-use crate::protocol::admin::AdminRequest;
+use crate::model::catalog::Policy;
 use crate::protocol::event::{Event, Notice};
 use crate::scenario::Cluster;
 use std::cell::RefCell;
@@ -14,20 +12,9 @@ use std::rc::Rc;
 /// Enough nodes that the first node's records take more than one page.
 const NODES: usize = 6;
 
-fn finalized() -> Cluster {
+fn settled() -> Cluster {
     let mut cluster = Cluster::new(NODES);
     cluster.keyspace("k", Policy::Siblings);
-    cluster.run_for(2_000);
-    cluster
-}
-
-/// Returns a cluster that has one register and can still be rolled back to an older release.
-fn unfinalized() -> Cluster {
-    let mut cluster = Cluster::new(NODES);
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::OLDEST);
-    cluster.keyspace_with("k", Settings { n: NODES as u32, r: 4, w: 4, ..Settings::new(Policy::Lww) });
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::NEWEST);
-    cluster.wrote(0, Level::All, "v", Basis::Blind);
     cluster.run_for(2_000);
     cluster
 }
@@ -91,7 +78,7 @@ fn is_put_of(ops: &[WriteOp], wanted: &Bytes) -> bool {
 
 #[test]
 fn a_tick_of_one_member_writes_its_record_alone_and_a_boot_finds_all() {
-    let mut cluster = finalized();
+    let mut cluster = settled();
     assert_eq!(keys(&cluster), per_member_keys(&cluster));
     let writes = watch(&mut cluster);
     tick(&mut cluster, 3);
@@ -103,21 +90,8 @@ fn a_tick_of_one_member_writes_its_record_alone_and_a_boot_finds_all() {
 }
 
 #[test]
-fn protocol_8_has_no_tick_records() {
-    let mut cluster = finalized();
-    let mut metadata = cluster.nodes[0].metadata().clone();
-    metadata.catalog.cluster_settings.as_mut().unwrap().protocol = Protocol::V8;
-    cluster.nodes[0]
-        .enter_membership(cluster.now, &mut Vec::new(), |membership, ctx| membership.follow(ctx, &metadata));
-    tick(&mut cluster, 3);
-    assert!(keys(&cluster).iter().all(|key| storage_key::member_of_tick(key).is_none()));
-    let known = boot_infos(&cluster);
-    assert_eq!(recalled(&mut cluster), known);
-}
-
-#[test]
 fn a_tick_of_another_boot_is_ignored() {
-    let mut cluster = finalized();
+    let mut cluster = settled();
     let key = storage_key::member_tick(cluster.id(3));
     let outdated = cluster.disks[0][&key].clone();
     cluster.boot(3);
@@ -130,22 +104,8 @@ fn a_tick_of_another_boot_is_ignored() {
 }
 
 #[test]
-fn one_record_holds_all_members_until_the_cluster_is_finalized() {
-    let mut cluster = unfinalized();
-    assert_eq!(keys(&cluster), [storage_key::members()].into());
-    let whole = MemberRecord::decode(cluster.disks[0][&storage_key::members()].body.clone()).unwrap();
-    assert!(whole.members.len() == NODES - 1 && whole.stamped_ms > 0);
-    cluster.admin_request(0, AdminRequest::Finalize);
-    cluster.run_for(2_000);
-    assert_eq!(keys(&cluster), per_member_keys(&cluster));
-    let known = boot_infos(&cluster);
-    assert_eq!(recalled(&mut cluster), known);
-    assert_eq!(cluster.nodes[0].membership.stamp_bound.until_ms, whole.stamped_ms);
-}
-
-#[test]
 fn the_single_record_takes_precedence_and_is_split_after_the_boot() {
-    let mut cluster = finalized();
+    let mut cluster = settled();
     let older = cluster.disks[0].clone();
     tick(&mut cluster, 3);
     let known = boot_infos(&cluster);
@@ -162,7 +122,7 @@ fn the_single_record_takes_precedence_and_is_split_after_the_boot() {
 
 #[test]
 fn a_promise_syncs_and_writes_again_what_storage_has_refused_or_not_yet_taken() {
-    let mut cluster = finalized();
+    let mut cluster = settled();
     let barrier = WriteOp::Remove { key: storage_key::barrier() };
     assert_eq!(promise(&mut cluster), (vec![barrier], Durability::Sync));
     cluster.full.insert(0);
@@ -178,7 +138,7 @@ fn a_promise_syncs_and_writes_again_what_storage_has_refused_or_not_yet_taken() 
 
 #[test]
 fn a_damaged_record_costs_one_member_and_is_written_anew() {
-    let mut cluster = finalized();
+    let mut cluster = settled();
     let mut known = boot_infos(&cluster);
     let [torn, hidden] = [1, 2].map(|node| storage_key::member(cluster.id(node)));
     cluster.disks[0].get_mut(&torn).unwrap().body.truncate(20);
@@ -201,7 +161,7 @@ fn a_damaged_record_costs_one_member_and_is_written_anew() {
 
 #[test]
 fn the_record_of_a_node_that_is_no_member_goes() {
-    let mut cluster = finalized();
+    let mut cluster = settled();
     let gone = storage_key::member(cluster.id(5));
     let mut metadata = cluster.nodes[0].metadata().clone();
     metadata.layout.members.retain(|member| member.ring.id != cluster.id(5));

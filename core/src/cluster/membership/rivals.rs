@@ -21,7 +21,6 @@
 use super::detector::Thresholds;
 use super::{MemberState, Membership, Peer};
 use crate::base::id::NodeId;
-use crate::base::mutant::mutant;
 use crate::model::boot_info::Entry;
 use crate::model::catalog::Protocol;
 use crate::model::presence::{Rival, StandDown};
@@ -188,10 +187,8 @@ impl Membership {
 
     fn check_name_is_free(&self, peer: NodeId, boot_id: u64) -> Result<(), Box<Message>> {
         match self.rival_of(peer, boot_id) {
-            Some(rival) if !mutant!(self, SecondProcessSucceeds) => {
-                Err(Box::new(Message::Gossip(Gossip::InUse(rival))))
-            }
-            _ => Ok(()),
+            Some(rival) => Err(Box::new(Message::Gossip(Gossip::InUse(rival)))),
+            None => Ok(()),
         }
     }
 

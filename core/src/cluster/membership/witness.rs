@@ -7,7 +7,6 @@
 
 use super::{Beat, Gossip, Membership};
 use crate::base::id::ActorId;
-use crate::model::catalog::Protocol;
 use crate::protocol::message::Message;
 use crate::runtime::step::StepContext;
 
@@ -25,7 +24,6 @@ impl Membership {
         let Some(peer) = self.peers.get_mut(&sender.node) else { return };
         if let Some(WitnessedBoot { boots, actor }) = peer.witnessed
             && boots.checked_add(1) == Some(sender.boots)
-            && ctx.config.protocol.min(peer.protocol) >= Protocol::V9
         {
             ctx.send(sender.node, Message::Gossip(Gossip::Witnessed { boot_id: sender.boot_id, actor }));
         }

@@ -1,4 +1,4 @@
-//! Raises the plan before a node recovers lost data, if there are atomic keyspaces (R24).
+//! Raises the plan before a node recovers lost data, if any key may have votes (R24, R26).
 //!
 //! A proposer may still count a vote that this node has lost. No other replica need know of that vote yet, so a
 //! comparison with them would not bring it back. Under a new plan they refuse the rest of that round.
@@ -8,6 +8,7 @@ use super::catalog_edits::change_request::{ChangeRequest, Plan};
 use crate::base::id::NodeId;
 use crate::base::ring::PlanVersion;
 use crate::cluster::membership::Membership;
+use crate::model::catalog::Protocol;
 use crate::model::layout::VoteConditions;
 use crate::model::version::Kind;
 
@@ -26,7 +27,7 @@ impl MetadataService {
 
     /// Returns whether no round can still count a vote that this node has lost.
     pub(crate) fn is_fenced(&self) -> bool {
-        self.fences.chosen == self.fences.requested || !self.has_atomic_keyspace()
+        self.fences.chosen == self.fences.requested || !self.may_have_votes()
     }
 
     /// Identifies the last plan that this process has had raised. Returns `None` while it needs another.
@@ -37,11 +38,20 @@ impl MetadataService {
     /// Returns whether a peer may rebuild from this node. With a plan that is not durable, this node could crash
     /// and then vote in a round that the plan was meant to end.
     pub(crate) fn may_serve_rebuild(&self) -> bool {
-        self.is_plan_durable() || !self.has_atomic_keyspace()
+        self.is_plan_durable() || !self.may_have_votes()
     }
 
-    fn has_atomic_keyspace(&self) -> bool {
-        self.by_id.values().any(|entry| entry.settings.policy.kind() == Kind::Atomic)
+    fn may_have_votes(&self) -> bool {
+        self.by_id.values().any(|entry| self.runs_paxos(entry.settings.policy.kind()))
+    }
+
+    /// Returns whether keys of this kind are atomic, or have their checked writes ordered by Paxos.
+    pub(crate) fn runs_paxos(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Atomic => true,
+            Kind::Causal | Kind::Lww => self.catalog().protocol() >= Protocol::V11,
+            Kind::Lattice => false,
+        }
     }
 
     /// Drops the request of a member that holds no keys, and so has no vote to lose. Otherwise every new node would

@@ -16,7 +16,7 @@
 use crate::base::id::{KeyspaceId, Millis, NodeId, PluginHash, Ticket};
 use crate::base::ring::{PlanVersion, ReplicaMap, Ring};
 use crate::cluster::membership::Membership;
-use crate::model::catalog::{Catalog, KeyspaceEntry, PluginEntry, Policy};
+use crate::model::catalog::{Catalog, KeyspaceEntry, PluginEntry, Policy, Protocol};
 use crate::model::config::Config;
 use crate::model::layout::{Layout, Ledger, Metadata, OtherScopes};
 use crate::model::plugin::World;
@@ -27,6 +27,7 @@ use crate::runtime::step::{self, Component, StepContext, Tasks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+mod built_ins;
 mod catalog_edits;
 mod consensus;
 mod fence;
@@ -36,6 +37,7 @@ mod rebalancing;
 mod replica_maps;
 mod restores;
 
+use built_ins::BuiltIns;
 use catalog_edits::change_request::ChangeRequest;
 use catalog_edits::operators::WaitingOperator;
 use consensus::acceptor::Voting;
@@ -78,7 +80,7 @@ pub(crate) struct MetadataService {
     /// Includes dropped keyspaces that can be restored. Clients cannot name those, but their keys are still
     /// repaired and rebalanced.
     by_id: BTreeMap<KeyspaceId, Arc<KeyspaceEntry>>,
-    built_in: Vec<PluginEntry>,
+    built_in: BuiltIns,
     built_in_compiled: bool,
     /// The loaded modules that have a size check.
     size_checking: BTreeSet<PluginHash>,
@@ -110,6 +112,7 @@ impl MetadataService {
     pub(crate) fn new(ledger: Ledger, config: &Config) -> MetadataService {
         let Metadata { head, layout, catalog, .. } = ledger.metadata();
         let ring = layout.ring().with_fallbacks(config.fallbacks_max);
+        let built_in = BuiltIns::of(config);
         let mut keyspaces = MetadataService {
             replica_maps: ReplicaMaps::new(ledger.metadata(), &ring),
             ring,
@@ -126,10 +129,10 @@ impl MetadataService {
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
             ready: match config.built_in_compiled {
-                true => config.built_in.iter().map(|plugin| plugin.hash).collect(),
+                true => built_in.embedded().map(|plugin| plugin.hash).collect(),
                 false => BTreeSet::new(),
             },
-            built_in: config.built_in.clone(),
+            built_in,
             built_in_compiled: config.built_in_compiled,
             size_checking: BTreeSet::new(),
             loading: BTreeMap::new(),
@@ -141,7 +144,7 @@ impl MetadataService {
             may_have_unused_modules: true,
             ids_to_purge: catalog.ids_to_purge(),
             retained_modules: catalog.retained_modules(),
-            restored: restores::restored_in(catalog, config),
+            restored: restores::restored_in(catalog),
             ledger,
         };
         keyspaces.index_all();
@@ -225,12 +228,14 @@ impl MetadataService {
             .admission_request(ctx.config, membership)
             .or_else(|| self.fence_request())
             .or_else(|| self.rebalancing_request(ctx.config, membership));
+        // Every node proposes a migration, because the first live member may run the previous release.
+        let migration = self.needs_migration().then_some(ChangeRequest::Migrate);
         if admission.is_some() || !membership.is_first_live_member() {
-            return admission;
+            return admission.or(migration);
         }
         let at = membership.wall_time(ctx.now);
         let expiry = self.expired(at).next().map(|_| ChangeRequest::Expire { at });
-        expiry.or_else(|| self.forget_request(ctx.config, membership).filter(|_| may_forget))
+        expiry.or(migration).or_else(|| self.forget_request(ctx.config, membership).filter(|_| may_forget))
     }
 
     /// Returns the signer of the context tokens that clients carry.
@@ -348,7 +353,7 @@ impl MetadataService {
     }
 
     fn is_built_in(&self, hash: PluginHash) -> bool {
-        self.built_in.iter().any(|plugin| plugin.hash == hash)
+        self.built_in.find(hash).is_some()
     }
 
     /// Returns whether only the plugin can tell if a put fits into a key with this policy. That is assumed of an
@@ -382,18 +387,25 @@ impl MetadataService {
 
     /// Returns the plugin entries that have not been removed, built-in ones first.
     fn plugins(&self) -> impl Iterator<Item = &PluginEntry> {
-        self.built_in.iter().chain(self.catalog().live_plugins())
+        self.built_in.at(self.module_protocol()).chain(self.catalog().live_plugins())
+    }
+
+    /// Returns the protocol whose built-in modules keyspaces use. A new or migrating cluster is about to get the newest.
+    fn module_protocol(&self) -> Protocol {
+        self.catalog().finalized().unwrap_or(Protocol::NEWEST)
     }
 
     /// Looks up a plugin by its full hexadecimal hash, by name (the latest push wins), or by a hash prefix.
-    /// Returns several entries if the prefix is ambiguous.
+    /// Returns several entries if the prefix is ambiguous. The full hash of a replaced module means the current one.
     fn plugins_of(&self, plugin: &str) -> Vec<&PluginEntry> {
         let latest = |of: &dyn Fn(&PluginEntry) -> bool| {
-            // Plugins that were migrated from the legacy format all have the counter 0.
+            // Inherited plugins all have the counter 0.
             let age = |entry: &&PluginEntry| (entry.revision.counter, entry.revision.stamp);
             self.plugins().filter(|entry| of(entry)).max_by_key(age)
         };
-        let whole = latest(&|entry| entry.hash.to_string() == plugin);
+        let known = self.built_in.hashes().find(|hash| hash.to_string() == plugin);
+        let full_hash = known.map_or_else(|| plugin.to_owned(), |hash| self.current_module(hash).to_string());
+        let whole = latest(&|entry| entry.hash.to_string() == full_hash);
         if let Some(entry) = whole.or_else(|| latest(&|entry| entry.name == plugin)) {
             return vec![entry];
         }
@@ -424,15 +436,15 @@ impl MetadataService {
         }
     }
 
-    /// Returns the latest entry that points to a module.
+    /// Returns the latest entry that points to a module, or to the one that has replaced it.
     fn plugin_of_hash(&self, hash: PluginHash) -> Option<&PluginEntry> {
+        let hash = self.current_module(hash);
         self.plugins().filter(|entry| entry.hash == hash).max_by_key(|entry| entry.revision.counter)
     }
 
     /// Returns the WIT world of a module, even if all its names have been removed.
     pub(crate) fn world_of(&self, hash: PluginHash) -> Option<World> {
-        let built_in = self.built_in.iter().find(|entry| entry.hash == hash);
-        built_in.or_else(|| self.catalog().names_of(hash).next()).map(|entry| entry.world)
+        self.built_in.find(hash).or_else(|| self.catalog().names_of(hash).next()).map(|entry| entry.world)
     }
 
     fn users(&self, hash: PluginHash) -> Vec<String> {

@@ -6,24 +6,19 @@ use crate::base::mutant::mutant;
 use crate::base::ring::PlanVersion;
 use crate::cluster::membership::Membership;
 use crate::model::catalog::{Catalog, KeyspaceEntry};
-use crate::model::config::Config;
 use crate::runtime::step::StepContext;
 use std::collections::BTreeSet;
 
 /// Returns the keyspaces whose keys come from a backup.
-pub(super) fn restored_in(catalog: &Catalog, config: &Config) -> BTreeSet<KeyspaceId> {
-    let is_restored = |entry: &&KeyspaceEntry| match mutant!(config, RenewOnlyWhileRestoring) {
-        false => entry.settings.restore.is_some(),
-        true => entry.settings.is_restoring(),
-    };
-    catalog.stored().filter(is_restored).map(|entry| entry.id).collect()
+pub(super) fn restored_in(catalog: &Catalog) -> BTreeSet<KeyspaceId> {
+    catalog.stored().filter(|entry| entry.settings.restore.is_some()).map(|entry| entry.id).collect()
 }
 
 impl MetadataService {
     /// Replaces this node's actor when it first learns of a restored keyspace. The keys may contain dots of the
     /// actor that this node does not hold, and its next dot would claim to have overwritten them.
     pub(super) fn follow_restores(&mut self, ctx: &mut StepContext, membership: &mut Membership) {
-        let restored = restored_in(self.catalog(), ctx.config);
+        let restored = restored_in(self.catalog());
         if !restored.is_subset(&self.restored) && !mutant!(ctx, RestoreKeepsActor) {
             membership.renew(ctx);
         }

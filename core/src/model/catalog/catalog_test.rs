@@ -1,6 +1,7 @@
 //! Tests of catalog encoding and of applying decrees.
 
 use super::*;
+use crate::base::id::NodeId;
 use crate::model::version::Stamp;
 
 fn encode(catalog: &Catalog) -> Bytes {

@@ -1,8 +1,7 @@
 //! Cluster-wide settings: the finalized protocol version, and the keys that sign context tokens.
 //!
-//! A new cluster has none. Until it does, all shared state stays readable by releases that speak
-//! [`Protocol::OLDEST`], and contexts are signed with a key derived from the cluster secret. Signing itself
-//! is in `version::context`.
+//! A cluster has none before its first change. Until then, contexts are signed with a key derived from the cluster
+//! secret. Signing itself is in `version::context`.
 
 use super::{Catalog, Revision, codec};
 use crate::base::wire::{Malformed, Reader, Writer};
@@ -18,23 +17,9 @@ pub const CONTEXT_KEYS_MAX: usize = 3;
 pub struct Protocol(pub u32);
 
 impl Protocol {
-    /// The oldest version that this release speaks and reads.
-    pub const OLDEST: Protocol = Protocol(3);
-    /// Adds principals, context keys, scans, conditional writes, dropped keyspaces and membership changes.
-    pub const V4: Protocol = Protocol(4);
-    /// Adds ancestors, three-way plugins and stored law checks.
-    pub const V5: Protocol = Protocol(5);
-    /// Adds watches, conflict logs, restores from backups, compaction strategies and value files.
-    pub const V6: Protocol = Protocol(6);
-    /// Adds datacenters and changes of the replication factor.
-    pub const V7: Protocol = Protocol(7);
-    /// Adds merging at write and atomic keyspaces. Request ids belong to their user.
-    pub const V8: Protocol = Protocol(8);
-    /// Adds what cancels the abandoned attempts of retried writes in documents and lattices.
-    pub const V9: Protocol = Protocol(9);
-    /// Adds updates of documents whose attempts have different values.
-    pub const V10: Protocol = Protocol(10);
-    /// Adds conflict log entries that end with their inputs.
+    /// The oldest version that this release speaks, which is that of the previous release.
+    pub const OLDEST: Protocol = Protocol(10);
+    /// Adds default conflict logs, and entries that end with their key.
     pub const V11: Protocol = Protocol(11);
     /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
     /// on the protocol that introduced it, so that it stays available when a later one is added.
@@ -81,9 +66,15 @@ impl fmt::Debug for ContextKey {
 }
 
 impl Catalog {
-    /// Returns the finalized protocol, which limits what nodes may store.
+    /// Returns the finalized protocol, which limits what nodes may store. It is at least [`Protocol::OLDEST`], because
+    /// no node of an older one is ever connected.
     pub fn protocol(&self) -> Protocol {
-        self.cluster_settings.as_ref().map_or(Protocol::OLDEST, |settings| settings.protocol)
+        self.finalized().unwrap_or(Protocol::OLDEST)
+    }
+
+    /// Returns the finalized protocol if this release speaks it. If not, the cluster is new, or has yet to be migrated.
+    pub fn finalized(&self) -> Option<Protocol> {
+        Some(self.cluster_settings.as_ref()?.protocol).filter(|protocol| *protocol >= Protocol::OLDEST)
     }
 }
 

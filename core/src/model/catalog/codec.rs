@@ -16,16 +16,15 @@ use crate::model::extensions::{Extensible, Field};
 use crate::model::plugin::{LawCheck, LawOutcome, World};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Set in the kind of a policy or world if the entry has the fields of protocol 5 after that byte.
+/// Set in the kind of a policy or world if the entry has its ancestors or its law check after that byte.
 const EXTENDED: u8 = 16;
-/// Set in the kind of a policy if the keyspace's entry ends with the fields of protocol 6.
-const EXTENDED_V6: u8 = 32;
+/// Set in the kind of a policy if the keyspace's entry is long, and so ends with further fields.
+const LONG: u8 = 32;
 /// The flags that begin those fields.
 const LEVELED: u8 = 1;
 const RESTORED: u8 = 2;
 const RESTORE_COMPLETE: u8 = 4;
 const PREVIOUS: u8 = 8;
-/// Since protocol 7.
 const COPIES: u8 = 16;
 /// Set in the kind of a policy if the keyspace's entry ends with an extension block, which holds all later fields.
 const HAS_EXTENSIONS: u8 = 64;
@@ -87,8 +86,8 @@ pub(super) fn put_keyspace(b: &mut BytesMut, entry: &KeyspaceEntry) {
     [settings.n, settings.r, settings.w, settings.siblings_max].iter().for_each(|n| b.varint(u64::from(*n)));
     let extensions = entry.extension_block();
     let mut kind = policy_kind(&settings.policy);
-    if entry.needs_v6() {
-        kind |= EXTENDED_V6;
+    if entry.is_long() {
+        kind |= LONG;
     }
     if extensions.is_some() {
         kind |= HAS_EXTENSIONS;
@@ -117,7 +116,7 @@ pub(super) fn put_keyspace(b: &mut BytesMut, entry: &KeyspaceEntry) {
     b.varint(entry.former.len() as u64);
     entry.former.iter().for_each(|plugin| put_plugin_ref(b, plugin));
     put_revision(b, entry.revision);
-    if entry.needs_v6() {
+    if entry.is_long() {
         put_v6(b, entry);
     }
     if let Some(block) = extensions {
@@ -234,7 +233,7 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
     }
     let kind = r.u8("policy")?;
     let ancestors = if kind & EXTENDED != 0 { u32::from(r.u8("ancestors")?) } else { 0 };
-    let policy = read_policy(r, kind & !(EXTENDED | EXTENDED_V6 | HAS_EXTENSIONS))?;
+    let policy = read_policy(r, kind & !(EXTENDED | LONG | HAS_EXTENSIONS))?;
     // Copy the bytes: a slice would keep the buffer of the whole metadata alive.
     let plugin_config = Bytes::copy_from_slice(&r.bytes("plugin config")?);
     let plugin_budget = u32::try_from(r.varint("plugin budget")?).map_err(|_| Malformed("plugin budget"))?;
@@ -287,7 +286,7 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
     let former = (0..count).map(|_| read_plugin_ref(r)).collect::<Result<_, _>>()?;
     let mut entry =
         KeyspaceEntry { id, name, settings, epoch, former, previous: None, revision: read_revision(r)? };
-    if kind & EXTENDED_V6 != 0 {
+    if kind & LONG != 0 {
         read_v6(r, &mut entry)?;
     }
     if kind & HAS_EXTENSIONS != 0 {
@@ -390,7 +389,7 @@ fn read_principal(r: &mut Reader) -> Result<Principal, Malformed> {
     let read_token = |r: &mut Reader| {
         let hash = TokenHash(r.array("token")?);
         let expires = r.u8("token")? != 0;
-        Ok(AccessToken { hash, expires_ms: Some(r.varint("token")?).filter(|_| expires) })
+        Ok(AccessToken { hash, expires_ms: expires.then_some(r.varint("token")?) })
     };
     let count = super::bounded(r.count(34, "tokens")?, TOKENS_MAX, "tokens")?;
     let tokens = (0..count).map(|_| read_token(r)).collect::<Result<_, Malformed>>()?;

@@ -29,7 +29,7 @@ pub use settings::{
     WRITE_BACK_DELAY_MS_DEFAULT, WRITE_BACK_DELAY_MS_MAX,
 };
 
-use crate::base::id::{DiskId, KeyspaceId, NodeId, PluginHash};
+use crate::base::id::{KeyspaceId, PluginHash};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::extensions::{Extensible, Field};
 use crate::model::plugin::{LawCheck, World};
@@ -50,17 +50,17 @@ pub const FORMER_PLUGINS_MAX: usize = 4;
 pub const CATALOG_BYTES_MAX: usize = 32 << 20;
 /// Upper bound of revision counters, so that incrementing one cannot overflow.
 pub(crate) const COUNTER_MAX: u64 = 1 << 62;
-/// The catalog format that [`Protocol::OLDEST`] can read.
-const FORMAT_OLDEST: u8 = 3;
-/// The format of a catalog that has parts added after [`Protocol::OLDEST`].
+/// The format of a catalog that has only keyspaces and plugins. Digests cover the encoding, so each catalog must keep
+/// its one form.
+const FORMAT_SHORT: u8 = 3;
+/// The format of a catalog that has further parts.
 const FORMAT: u8 = 4;
 /// The flags that say which of those parts follow, in this order.
 const HAS_PRINCIPALS: u8 = 1;
 const HAS_CLUSTER_SETTINGS: u8 = 2;
-const HAS_LOST_DISK: u8 = 4;
 const HAS_DROPPED: u8 = 8;
 const HAS_EXTENSIONS: u8 = 16;
-const ALL_PARTS: u8 = 31;
+const ALL_PARTS: u8 = HAS_PRINCIPALS | HAS_CLUSTER_SETTINGS | HAS_DROPPED | HAS_EXTENSIONS;
 
 /// A keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,8 +75,7 @@ pub struct KeyspaceEntry {
     pub epoch: u64,
     /// Modules that the keyspace used earlier, newest first. They are kept to allow a rollback.
     pub former: Vec<PluginRef>,
-    /// The policy of the previous epoch, to which a rollback returns. Kept since protocol 6. After a rollback,
-    /// it is the current policy.
+    /// The policy of the previous epoch, to which a rollback returns. After a rollback, it is the current policy.
     pub previous: Option<PreviousPolicy>,
     /// The change that last wrote this entry.
     pub revision: Revision,
@@ -119,7 +118,7 @@ impl KeyspaceEntry {
         if self.previous == Some(PreviousPolicy { policy, plugin_config, plugin_budget }) {
             return None;
         }
-        // A change before protocol 6 recorded only the module.
+        // A short entry records only the module.
         self.previous.clone().or_else(|| {
             let (plugin, Settings { policy, plugin_config, plugin_budget, .. }) =
                 (self.former.first()?.clone(), self.settings.clone());
@@ -132,8 +131,8 @@ impl KeyspaceEntry {
         })
     }
 
-    /// Returns whether the entry has fields that releases before protocol 6 cannot read.
-    pub(crate) fn needs_v6(&self) -> bool {
+    /// Returns whether the entry has fields that a short entry lacks.
+    pub(crate) fn is_long(&self) -> bool {
         let Settings { conflict_log_ms, compaction, restore, copies, .. } = &self.settings;
         conflict_log_ms.is_some()
             || copies.is_some()
@@ -182,7 +181,7 @@ pub struct PluginEntry {
     pub world: World,
     /// Size of the module.
     pub size_bytes: u64,
-    /// The result of the law check at upload, which only clusters of protocol 5 keep.
+    /// The result of the law check at upload, if one was stored.
     pub law_check: Option<LawCheck>,
     /// Whether the plugin ships with every node. Such plugins are not stored in the catalog.
     pub built_in: bool,
@@ -205,15 +204,6 @@ impl CatalogDigest {
     }
 }
 
-/// A disk that a legacy catalog (from before the metadata log) marks as lost, with the counter of that
-/// revision.
-#[derive(Clone, Copy)]
-pub(crate) struct Lost {
-    pub(crate) counter: u64,
-    pub(crate) node: NodeId,
-    pub(crate) disk: DiskId,
-}
-
 /// Everything that operators have configured. Built-in plugins are not included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
@@ -223,7 +213,7 @@ pub struct Catalog {
     pub plugins: BTreeMap<(PluginHash, String), PluginEntry>,
     /// Users and their rights. `None` if no user was ever created, in which case everything is allowed.
     pub principals: Option<Principals>,
-    /// Cluster-wide settings. `None` until the cluster is finalized.
+    /// Cluster-wide settings. `None` until the cluster's first change.
     pub cluster_settings: Option<ClusterSettings>,
     /// The most recently dropped keyspace of each name.
     pub dropped: BTreeMap<String, Dropped>,
@@ -313,14 +303,6 @@ impl Catalog {
         self.live_plugins().map(|plugin| (plugin.hash, plugin.size_bytes)).collect()
     }
 
-    /// Decodes a catalog stored before the metadata log existed, and the disk that it marks as lost.
-    pub(crate) fn decode_legacy(bytes: Bytes) -> Result<(Catalog, Option<Lost>), Malformed> {
-        let mut reader = Reader::new(bytes);
-        let read = Catalog::read_with_lost(&mut reader)?;
-        reader.end("catalog")?;
-        Ok(read)
-    }
-
     pub(crate) fn put(&self, b: &mut BytesMut) {
         let extensions = self.extension_block();
         let flags = [
@@ -330,13 +312,13 @@ impl Catalog {
             (HAS_EXTENSIONS, extensions.is_some()),
         ];
         let parts: u8 = flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
-        let is_oldest = parts == 0;
-        b.put_u8(if is_oldest { FORMAT_OLDEST } else { FORMAT });
+        let is_short = parts == 0;
+        b.put_u8(if is_short { FORMAT_SHORT } else { FORMAT });
         b.varint(self.keyspaces.len() as u64);
         self.keyspaces.values().for_each(|entry| put_keyspace(b, entry));
         b.varint(self.plugins.len() as u64);
         self.plugins.values().for_each(|entry| put_plugin(b, entry));
-        if is_oldest {
+        if is_short {
             return;
         }
         b.put_u8(parts);
@@ -356,15 +338,11 @@ impl Catalog {
 
     /// Decodes a catalog. The result shares no memory with the input buffer.
     pub(crate) fn read(r: &mut Reader) -> Result<Catalog, Malformed> {
-        Catalog::read_with_lost(r).map(|(catalog, _)| catalog)
-    }
-
-    fn read_with_lost(r: &mut Reader) -> Result<(Catalog, Option<Lost>), Malformed> {
         let format = r.u8("catalog format")?;
-        if !(FORMAT_OLDEST..=FORMAT).contains(&format) {
+        if !(FORMAT_SHORT..=FORMAT).contains(&format) {
             return Err(Malformed("catalog format"));
         }
-        let (mut catalog, mut lost) = (Catalog::default(), None);
+        let mut catalog = Catalog::default();
         for _ in 0..bounded(r.count(16, "keyspaces")?, 2 * KEYSPACES_MAX, "keyspaces")? {
             let entry = read_keyspace(r)?;
             catalog.keyspaces.insert(entry.name.clone(), entry);
@@ -373,19 +351,14 @@ impl Catalog {
             let entry = read_plugin(r)?;
             catalog.plugins.insert((entry.hash, entry.name.clone()), entry);
         }
-        if format > FORMAT_OLDEST {
+        if format > FORMAT_SHORT {
             let parts = r.u8("catalog parts")?;
-            if !(1..=ALL_PARTS).contains(&parts) {
+            if parts == 0 || parts & !ALL_PARTS != 0 {
                 return Err(Malformed("catalog parts"));
             }
             catalog.principals = if parts & HAS_PRINCIPALS != 0 { Some(read_principals(r)?) } else { None };
             catalog.cluster_settings =
                 if parts & HAS_CLUSTER_SETTINGS != 0 { Some(ClusterSettings::read(r)?) } else { None };
-            if parts & HAS_LOST_DISK != 0 {
-                let counter = codec::read_revision(r)?.counter;
-                let (node, disk) = (NodeId(r.u64("lost node")?), DiskId(r.u64("lost disk")?));
-                lost = (r.u8("agreed")? == 1).then_some(Lost { counter, node, disk });
-            }
             if parts & HAS_DROPPED != 0 {
                 catalog.read_dropped(r)?;
             }
@@ -393,7 +366,7 @@ impl Catalog {
                 catalog.read_extension_block(r)?;
             }
         }
-        Ok((catalog, lost))
+        Ok(catalog)
     }
 }
 

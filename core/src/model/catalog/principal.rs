@@ -105,8 +105,8 @@ pub struct Grant {
 /// The error for text that is not a valid grant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a valid right; keyspace rights are read, write, admin, attach and feed, such as \
-     read:carts, read:shop-* or read:*; cluster rights are publish, approve, operator and metrics"
+    "{0:?} is not a valid right; keyspace rights are read, write, admin and attach, such as \
+     read:carts, read:shop-* or read:*; cluster rights are publish, operator and metrics"
 )]
 pub struct InvalidGrant(pub String);
 

@@ -243,8 +243,7 @@ impl Settings {
         Settings { n, r, w, copies: Some(factor), ..self }
     }
 
-    /// Returns the form that the catalog stores, in which earlier releases can read a keyspace that has no other
-    /// datacenter.
+    /// Returns the form that the catalog stores, in which a keyspace that has no other datacenter lists no copies.
     pub(crate) fn canonical(mut self) -> Settings {
         self.copies.take_if(|factor| *factor == ReplicationFactor::of(self.n));
         self

@@ -17,7 +17,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Continues the format numbers of the legacy catalog, which used the same storage key.
+/// Continues the format numbers of a catalog without a layout, which is stored under the same key.
 pub(super) const METADATA_FORMAT: u8 = 5;
 /// Flag in the token function byte: the members have changed, and more data follows them (`moving_codec`).
 const HAS_CHANGED: u8 = 0x80;
@@ -27,7 +27,7 @@ const HAS_QUEUE: u8 = 0x40;
 const HAS_TRIMS: u8 = 0x20;
 /// Flag in the token function byte: the change has several arcs, which follow the trims.
 const HAS_ARCS: u8 = 0x10;
-/// Flag in the token function byte: datacenters and replication factors follow the arcs (protocol 7).
+/// Flag in the token function byte: datacenters and replication factors follow the arcs.
 const HAS_DATACENTERS: u8 = 0x08;
 /// Flag in the token function byte: the layout ends with an extension block, which holds all later fields.
 const HAS_EXTENSIONS: u8 = 0x04;
@@ -80,7 +80,7 @@ impl Layout {
             (has_queue, HAS_QUEUE),
             (has_trims, HAS_TRIMS),
             (self.divided().is_some(), HAS_ARCS),
-            (self.needs_v7(), HAS_DATACENTERS),
+            (self.needs_datacenter_format(), HAS_DATACENTERS),
             (extensions.is_some(), HAS_EXTENSIONS),
         ];
         b.put_u8(
@@ -111,7 +111,7 @@ impl Layout {
             moving.arc.put(b);
             moving.moved.put(b);
         }
-        if self.needs_v7() {
+        if self.needs_datacenter_format() {
             self.put_datacenters(b);
         }
         if let Some(block) = extensions {
@@ -156,7 +156,7 @@ impl Layout {
         if first & HAS_DATACENTERS != 0 {
             layout.read_datacenters(r)?;
         }
-        if layout.needs_v7() != (first & HAS_DATACENTERS != 0) {
+        if layout.needs_datacenter_format() != (first & HAS_DATACENTERS != 0) {
             return Err(Malformed("datacenters"));
         }
         if first & HAS_EXTENSIONS != 0 {

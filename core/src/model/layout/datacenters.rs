@@ -33,8 +33,8 @@ impl Layout {
         self.members.iter().map(|member| member.ring.datacenter).collect()
     }
 
-    /// Returns whether the layout has anything that releases before protocol 7 cannot read.
-    pub(crate) fn needs_v7(&self) -> bool {
+    /// Returns whether the layout has anything that needs the encoding with datacenters.
+    pub(crate) fn needs_datacenter_format(&self) -> bool {
         self.members.iter().any(|member| member.ring.datacenter != Datacenter::DEFAULT)
             || self.moving.iter().any(|moving| !moving.copies.is_empty())
             || self.queued_copies().next().is_some()

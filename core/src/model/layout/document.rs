@@ -131,8 +131,8 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    /// Returns the metadata that starts a log. Its version is 1, or higher than all revisions of a legacy
-    /// catalog.
+    /// Returns the metadata that starts a log. Its version is 1, or higher than all revisions of a catalog that was
+    /// stored without a layout.
     pub fn first(layout: Layout, catalog: Catalog) -> Metadata {
         let mut bytes = BytesMut::new();
         layout.put(&mut bytes);
@@ -146,6 +146,11 @@ impl Metadata {
     /// cluster or on a wiped node.
     pub(crate) fn is_blank(&self) -> bool {
         self.head.version == 1 && self.catalog.keyspaces.is_empty()
+    }
+
+    /// Returns whether an earlier release has stored entries without finalizing a protocol that this release speaks.
+    pub(crate) fn is_unfinalized(&self) -> bool {
+        self.catalog.finalized().is_none() && self.catalog != Catalog::default()
     }
 
     /// Applies a decree, which advances to the next version.

@@ -56,9 +56,9 @@ fn clients_derive_the_same_ring_from_weights() {
 
 #[test]
 fn other_layouts_stay_as_they_are() {
-    let legacy = Layout { tokens: TokenFunction::EqualParts, ..founders(UNEVEN, 0) };
+    let equal_parts = Layout { tokens: TokenFunction::EqualParts, ..founders(UNEVEN, 0) };
     let changed = Layout { plan: PLAN, ..founders(UNEVEN, 0) };
-    for layout in [founders(1, 0), founders(3, 0), founders(3, 3), founders(257, 0), legacy, changed] {
+    for layout in [founders(1, 0), founders(3, 0), founders(3, 3), founders(257, 0), equal_parts, changed] {
         assert_eq!(layout.with_balanced_founders(PlanVersion(3)), None);
     }
 }
@@ -90,7 +90,7 @@ fn an_existing_cluster_keeps_its_placement() {
         protocol: Protocol::NEWEST,
         context_keys: vec![ContextKey::of_secret(b"secret")],
     };
-    // This first change has no trims, like that of an earlier release.
+    // This first change has no trims.
     cluster.decree(0, |decree| decree.entries.cluster_settings = Some(settings));
     cluster.run_for(3_000);
     cluster.keyspace("k", Policy::Siblings);

@@ -8,7 +8,7 @@ use crate::model::catalog::{Catalog, KeyspaceEntry, Protocol};
 use crate::model::storage_key;
 use crate::protocol::message::{ConsensusMessage, Message};
 use crate::runtime::step::Fixture;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use std::sync::Arc;
 
 const BALLOT: Ballot = Ballot { number: 7, boot_id: 9 };
@@ -88,7 +88,7 @@ fn a_ledger_opens_as_it_was_written_and_a_change_writes_a_small_part_of_the_meta
     let first = creation(ledger.metadata().head).id();
     for version in 1..=1_100 {
         let (base, decree) = (ledger.metadata().head, creation(ledger.metadata().head));
-        ledger.answer(&VoteRequest { base, ballot: BALLOT, decree: Some(decree.clone()) }, None);
+        ledger.answer(&VoteRequest { base, ballot: BALLOT, decree: Some(decree.clone()) });
         if version % 400 == 0 {
             ledger.take_write();
             ledger.require_full_write();
@@ -98,27 +98,12 @@ fn a_ledger_opens_as_it_was_written_and_a_change_writes_a_small_part_of_the_meta
             let mut again = open(&disk, "a b c");
             assert_eq!((again.metadata(), again.accepted()), (ledger.metadata(), Some(&*decree)));
             let lower = VoteRequest { base, ballot: Ballot { number: 6, ..BALLOT }, decree: None };
-            assert_eq!(again.answer(&lower, None), Some(Vote::Outbid(7)));
+            assert_eq!(again.answer(&lower), Some(Vote::Outbid(7)));
         }
         assert!(ledger.learn(&decree) && !ledger.learn(&decree));
         assert_eq!(ledger.metadata().contains(first), (version <= HISTORY_MAX + 1).then_some(true));
     }
     assert!(written_bytes / 1_100 < ledger.size_bytes() / 10, "{written_bytes}");
-}
-
-#[test]
-fn a_catalog_from_before_the_metadata_log_keeps_its_tokens_and_its_lost_disk() {
-    let mut old = BytesMut::from(&[4, 0, 0, 4, 9, 0, 0][..]);
-    [1, NodeId::from_name("b").0, 77].into_iter().for_each(|word| old.put_u64(word));
-    old.put_u8(1);
-    let mut disk = [(storage_key::metadata(), old.freeze())].into();
-    assert!(store(&mut open(&disk, "a b c"), &mut disk) > 0);
-    let Metadata { head, layout, .. } = open(&disk, "a").metadata().clone();
-    assert_eq!(head.version, 10, "above the catalog of the member that was forgotten");
-    assert_eq!(
-        (layout.tokens, layout.lost),
-        (TokenFunction::EqualParts, [(NodeId::from_name("b"), DiskId(77))].into())
-    );
 }
 
 #[test]

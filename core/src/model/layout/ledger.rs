@@ -10,9 +10,8 @@
 //! about. The caller must sync the writes from [`Ledger::take_write`] before it sends a vote.
 
 use super::paxos::Acceptor;
-use super::{Decree, Head, Layout, Metadata, Relation, Vote, VoteRequest, codec};
+use super::{Decree, Head, Layout, Metadata, Relation, Vote, VoteRequest};
 use crate::base::id::DiskId;
-use crate::base::mutant::{Mutant, mutant};
 use crate::base::record::{Record, WriteOp};
 use crate::base::ring::TokenFunction;
 use crate::base::wire::{Malformed, Reader};
@@ -66,14 +65,6 @@ impl Ledger {
             (None, None) => {
                 let layout = Layout::first(members, TokenFunction::Nested);
                 Ok(Ledger::new(Metadata::first(layout, Catalog::default()), disk))
-            }
-            (Some(catalog), None) if catalog.first() < Some(&codec::METADATA_FORMAT) => {
-                let (catalog, lost) = Catalog::decode_legacy(catalog)?;
-                let mut layout = Layout::first(members, TokenFunction::EqualParts);
-                layout.lost.extend(lost.map(|lost| (lost.node, lost.disk)));
-                let mut first = Metadata::first(layout, catalog);
-                first.head.version = first.head.version.max(lost.map_or(0, |lost| lost.counter + 1));
-                Ok(Ledger { is_unwritten: true, ..Ledger::new(first, disk) })
             }
             (Some(metadata), Some(journal)) => Ledger::decode(metadata, journal),
             (Some(_), None) | (None, Some(_)) => {
@@ -134,15 +125,14 @@ impl Ledger {
 
     /// Votes on a request, or returns `None` if it is about another version. The vote may be sent once
     /// everything from [`Ledger::take_write`] is synced.
-    pub fn answer(&mut self, question: &VoteRequest, mutant: Option<Mutant>) -> Option<Vote> {
+    pub fn answer(&mut self, question: &VoteRequest) -> Option<Vote> {
         if question.base != self.metadata.head {
             return None;
         }
         let before = self.acceptor.clone();
         let vote = self.acceptor.answer(question);
         assert!(self.acceptor.promised >= before.promised, "R18: a promise is never taken back");
-        let is_skipped = mutant!(mutant, PromiseNotSynced) && question.decree.is_none();
-        self.is_unwritten |= self.acceptor != before && !is_skipped;
+        self.is_unwritten |= self.acceptor != before;
         Some(vote)
     }
 

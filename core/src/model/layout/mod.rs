@@ -113,12 +113,19 @@ impl Layout {
         self.nodes().any(|member| member == node)
     }
 
-    /// Returns the number of votes that choose a decree: a majority. The first decree needs all voters,
-    /// because no disks are listed yet. Otherwise a wiped majority could start a second log while the last
+    /// Returns the number of votes that choose a decree: a majority. The first decree of a new cluster needs all
+    /// voters, because no disks are listed yet. Otherwise a wiped majority could start a second log while the last
     /// voter of the first one is offline.
     pub fn votes_needed(&self) -> usize {
         let present = self.voters.iter().filter(|node| !self.is_absent(**node)).count();
-        (self.voters.len() / 2 + 1).max(if self.disks.is_empty() { present } else { 0 })
+        let is_new = self.disks.is_empty() && !self.is_freshly_migrated();
+        (self.voters.len() / 2 + 1).max(if is_new { present } else { 0 })
+    }
+
+    /// Returns whether the migration of a catalog without a log has made this layout, and no decree has listed the
+    /// disks yet. Only migrated disks vote then, so a majority of them is enough.
+    pub(crate) fn is_freshly_migrated(&self) -> bool {
+        self.disks.is_empty() && self.tokens == TokenFunction::EqualParts
     }
 
     /// Returns whether a member's vote counts when cast from this disk.

@@ -6,7 +6,7 @@ use crate::base::id::Millis;
 use crate::base::ring::ReplicationFactor;
 use crate::base::ring::{RingNode, VNODES_DEFAULT};
 use crate::base::wire::Reader;
-use crate::model::catalog::{Catalog, Protocol};
+use crate::model::catalog::Catalog;
 
 const AT: Millis = Millis(1_000);
 
@@ -105,8 +105,8 @@ fn an_aborted_change_leads_back_to_the_members_with_which_it_began() {
 #[test]
 fn a_replacement_gets_the_keys_of_the_replaced_member_and_nothing_else_moves() {
     let mut layout = edited(&layout(&["a", "b", "c", "d"], &["e"]), "replace b=e").unwrap();
-    let forecast = layout.forecast(ReplicationFactor::of(3), None, Protocol::V8);
-    assert_eq!(forecast.flows.keys().collect::<Vec<_>>(), [&(id("b"), id("e"))]);
+    let forecast = layout.forecast(ReplicationFactor::of(3), None);
+    assert_eq!(BTreeSet::from_iter(forecast.flows.keys().map(|(_, to)| *to)), [id("e")].into());
     assert_eq!(forecast.shares[&id("b")].0, forecast.shares[&id("e")].1);
     assert_eq!(finish(&mut layout), [Phase::Copy, Phase::Join, Phase::Switch, Phase::Settled]);
     invite(&mut layout, "b");
@@ -165,7 +165,7 @@ fn a_member_that_comes_or_goes_moves_little_more_than_its_own_share() {
         finish(&mut layout);
         for edits in [format!("add {}", names[0]), format!("leave {}", names[1])] {
             let Forecast { shares, flows, .. } =
-                edited(&layout, &edits).unwrap().forecast(ReplicationFactor::of(3), None, Protocol::V9);
+                edited(&layout, &edits).unwrap().forecast(ReplicationFactor::of(3), None);
             let least: f64 = shares.values().map(|(before, after)| (after - before).max(0.0)).sum();
             assert!(flows.values().sum::<f64>() <= 1.15 * least, "{names:?}: {edits}");
         }
@@ -179,20 +179,12 @@ fn a_change_without_edits_evens_the_shares_of_founders_once_and_a_replacement_tr
     let is_even = |layout: &Layout| layout.ring().loads().iter().all(|load| (load - 1.0).abs() <= 0.05);
     let founded = layout(&names, &["x"]);
     assert!(!is_even(&founded));
-    let forecast =
-        edited(&founded, "replace n0=x").unwrap().forecast(ReplicationFactor::of(3), None, Protocol::V9);
+    let forecast = edited(&founded, "replace n0=x").unwrap().forecast(ReplicationFactor::of(3), None);
     let moved = forecast.shares[&id("n0")].0;
     assert_eq!(forecast.flows.values().sum::<f64>(), moved);
     assert!(forecast.flows.iter().all(|((_, to), share)| *to == id("x") && *share < moved / 3.0));
 
-    assert_eq!(
-        edited(&founded, "leave x")
-            .unwrap()
-            .forecast(ReplicationFactor::of(3), None, Protocol::V9)
-            .flows
-            .len(),
-        0
-    );
+    assert_eq!(edited(&founded, "leave x").unwrap().forecast(ReplicationFactor::of(3), None).flows.len(), 0);
 
     let mut layout = founded.edited(&[], AT, |_| None).unwrap();
     layout.assign_versions(&founded, 3);

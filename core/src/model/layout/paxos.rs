@@ -12,7 +12,6 @@
 
 use super::{Decree, Head, Layout};
 use crate::base::id::{DiskId, NodeId};
-use crate::base::mutant::{Mutant, mutant};
 use crate::model::catalog::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -141,22 +140,13 @@ pub struct Proposer {
     agreed: BTreeMap<NodeId, DiskId>,
     /// The previously accepted decrees that the promises reported.
     found: BTreeMap<Ballot, Arc<Decree>>,
-    mutant: Option<Mutant>,
 }
 
 impl Proposer {
-    /// Creates an attempt. `mutant` enables a deliberate bug for tests.
-    pub fn new(ballot: Ballot, own: Arc<Decree>, electorate: Electorate, mutant: Option<Mutant>) -> Proposer {
+    /// Creates an attempt.
+    pub fn new(ballot: Ballot, own: Arc<Decree>, electorate: Electorate) -> Proposer {
         let request = VoteRequest { base: own.base, ballot, decree: None };
-        Proposer {
-            request,
-            own,
-            offered: None,
-            electorate,
-            agreed: BTreeMap::new(),
-            found: BTreeMap::new(),
-            mutant,
-        }
+        Proposer { request, own, offered: None, electorate, agreed: BTreeMap::new(), found: BTreeMap::new() }
     }
 
     /// Sets the decree that an earlier attempt offered for the same change request. It replaces the
@@ -182,12 +172,7 @@ impl Proposer {
 
     /// Counts the voters that have agreed to the current request from their listed disks.
     pub fn counted(&self, layout: &Layout) -> usize {
-        let any_disk = mutant!(self.mutant, NewDiskVotes);
-        let counts = |(node, disk): &(&NodeId, &DiskId)| {
-            let is_lost = mutant!(self.mutant, LostNodeVotes) && layout.lost.get(node) == Some(disk);
-            layout.counts(**node, **disk) || ((any_disk || is_lost) && layout.voters.contains(node))
-        };
-        self.agreed.iter().filter(counts).count()
+        self.agreed.iter().filter(|(node, disk)| layout.counts(**node, **disk)).count()
     }
 
     /// Counts a vote on this attempt's ballot. `layout` is the layout of the base version.
@@ -217,11 +202,8 @@ impl Proposer {
     }
 
     fn offer(&mut self, layout: &Layout) -> Progress {
-        let mut found =
+        let found =
             std::mem::take(&mut self.found).into_values().rfind(|decree| !self.refutes(layout, decree));
-        if mutant!(self.mutant, TieBreakByClock) {
-            found = found.filter(|found| found.at >= self.own.at);
-        }
         let found = found.or(self.offered.take());
         let is_own = found.is_none();
         let decree = found.unwrap_or_else(|| self.own_with_disks(layout));

@@ -6,7 +6,6 @@
 use super::{Layout, Phase};
 use crate::base::id::{Millis, NodeId};
 use crate::base::ring::{Datacenter, Overlap, ReplicaMap, ReplicationFactor, Ring, RingArc, SLOT_BITS};
-use crate::model::catalog::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that stays copies this many ranges for each one that a leaving member copies. The leaving member has all
@@ -79,7 +78,6 @@ impl Layout {
     /// replicas of its datacenter take turns. Its pass still sends whatever they lacked.
     pub(crate) fn donor(
         &self,
-        protocol: Protocol,
         ring: &Ring,
         replica_map: &ReplicaMap,
         overlap: &Overlap,
@@ -87,8 +85,7 @@ impl Layout {
     ) -> NodeId {
         let is_leaving =
             self.moving.as_ref().is_some_and(|it| !it.record.is_aborted && it.leavers.contains(&source));
-        // A node of an earlier release would not take its turn.
-        if !is_leaving || protocol < Protocol::V9 {
+        if !is_leaving {
             return source;
         }
         let mut turns = vec![source];
@@ -110,13 +107,8 @@ impl Layout {
     }
 
     /// Predicts the effect of this layout's change on keys with this replication factor, which may change to
-    /// `next_factor`, in a cluster that is finalized for `protocol`.
-    pub fn forecast(
-        &self,
-        factor: ReplicationFactor,
-        next_factor: Option<ReplicationFactor>,
-        protocol: Protocol,
-    ) -> Forecast {
+    /// `next_factor`.
+    pub fn forecast(&self, factor: ReplicationFactor, next_factor: Option<ReplicationFactor>) -> Forecast {
         let (ring, copies) = (self.ring(), next_factor.as_ref().unwrap_or(&factor).total() as usize);
         let replica_map = ring.replica_map(factor, next_factor);
         let mut after = self.clone();
@@ -135,7 +127,7 @@ impl Layout {
                 forecast.shares.entry(*node).or_default().0 += share;
                 let receivers = self.receivers(*node, (read, other), |node| ring.datacenter_of(node));
                 for receiver in receivers.into_iter().filter(|to| !read.contains(to)) {
-                    let donor = self.donor(protocol, &ring, &replica_map, &overlap, *node);
+                    let donor = self.donor(&ring, &replica_map, &overlap, *node);
                     *forecast.flows.entry((donor, receiver)).or_default() += share;
                 }
             }

@@ -25,7 +25,7 @@ use crate::model::version::{Digest, KeyState};
 use bytes::Bytes;
 
 const FORMAT: u8 = 1;
-/// The format with slot counts. The previous release cannot read it.
+/// The format with slot counts.
 const FORMAT_WITH_COUNTS: u8 = 2;
 const STALE: u8 = 1;
 /// Format, flags, the sum, and seven numbers.

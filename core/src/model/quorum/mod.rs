@@ -4,6 +4,7 @@
 //! - A primary and its fallback replicas count once in total.
 //! - A fallback replica counts only for a sloppy request.
 //! - A rebuilding replica counts like a fallback replica, and only while the read has a value (R17).
+//! - A read that is shown to a client needs at least one primary that is not being rebuilt.
 //! - A level may count one datacenter, or each separately. A fallback replica counts only in its own.
 //! - During a membership change, a write may need a quorum in each of two sets of primaries.
 //!
@@ -59,6 +60,8 @@ enum Role {
 pub(crate) struct QuorumTracker {
     needed: u32,
     sloppy: bool,
+    /// Whether one of the replies must come from a primary that is not being rebuilt.
+    needs_primary: bool,
     /// At most one reply per node, including those that do not count.
     acks: Vec<Ack>,
     /// The groups that each need their own count. Empty if any `needed` replies will do.
@@ -67,8 +70,6 @@ pub(crate) struct QuorumTracker {
     second_groups: Vec<Group>,
     /// Whether the read currently has a live value. A later reply may contain a delete of it.
     pub(crate) has_value: bool,
-    /// Enables `Mutant::DuplicateAcksCounted`.
-    pub(crate) counts_messages: bool,
 }
 
 impl QuorumTracker {
@@ -78,11 +79,11 @@ impl QuorumTracker {
         QuorumTracker {
             needed,
             sloppy,
+            needs_primary: false,
             acks: Vec::new(),
             groups: Vec::new(),
             second_groups: Vec::new(),
             has_value: false,
-            counts_messages: false,
         }
     }
 
@@ -95,6 +96,15 @@ impl QuorumTracker {
                 QuorumTracker { groups: first.into_groups(), second_groups: second.into_groups(), ..tracker }
             }
         }
+    }
+
+    /// Also requires a complete primary. Fallback replicas hold only hints, and a rebuilding one may hold nothing.
+    pub(crate) fn with_primary(self) -> QuorumTracker {
+        QuorumTracker { needs_primary: true, ..self }
+    }
+
+    fn lacks_primary(&self) -> bool {
+        self.needs_primary && self.acks.iter().all(|ack| ack.role != Role::Primary)
     }
 
     fn all_groups(&self) -> impl Iterator<Item = &Group> {
@@ -124,13 +134,17 @@ impl QuorumTracker {
     fn add(&mut self, ack: Ack) {
         let is_duplicate = self.acks.iter().any(|other| other.node == ack.node)
             || self.counted().any(|other| other.place == ack.place);
-        if !is_duplicate || self.counts_messages {
+        if !is_duplicate {
             self.acks.push(ack);
         }
     }
 
     /// Returns how many more replies are needed.
     pub(crate) fn missing(&self) -> u32 {
+        self.missing_by_count().max(u32::from(self.lacks_primary()))
+    }
+
+    fn missing_by_count(&self) -> u32 {
         if self.groups.is_empty() {
             return self.needed.saturating_sub(self.counted().count() as u32);
         }
@@ -139,11 +153,6 @@ impl QuorumTracker {
         };
         let missing = |groups: &[Group]| groups.iter().map(missing_in).sum::<u32>();
         missing(&self.groups).max(missing(&self.second_groups))
-    }
-
-    /// Returns how many rebuilding replicas replied but do not count.
-    fn uncounted(&self) -> u32 {
-        self.acks.iter().filter(|ack| ack.role == Role::Rebuilding && !self.counts(ack.role)).count() as u32
     }
 
     pub(crate) fn is_met(&self) -> bool {

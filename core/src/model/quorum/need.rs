@@ -25,6 +25,8 @@ pub(crate) enum Count {
 pub(crate) enum Scope {
     /// This node's or, if that has no copy of the key, the keyspace's first.
     Local,
+    /// The one that is local to another node. A checked write counts the replicas near its client.
+    LocalTo(NodeId),
     /// All together.
     Global,
     /// Each one separately.
@@ -109,7 +111,7 @@ impl Need {
         })
     }
 
-    /// Returns what this means for the replicas of a key, on a node in the datacenter `own`.
+    /// Returns what this means for the replicas of a key, where `own` is the local datacenter.
     pub(crate) fn among(self, replicas: ReplicaSet, own: Datacenter) -> Requirement {
         let group = |LocalReplicas { primaries, members, .. }| Group {
             primaries: primaries.clone(),
@@ -118,7 +120,7 @@ impl Need {
             parts: Vec::new(),
         };
         let (primaries, groups): (_, Vec<Group>) = match self.scope {
-            Scope::Local if replicas.spans_datacenters => {
+            Scope::Local | Scope::LocalTo(_) if replicas.spans_datacenters => {
                 let serving = replicas.serving(own);
                 (serving.primaries, vec![group(serving)])
             }

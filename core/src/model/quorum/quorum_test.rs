@@ -67,7 +67,7 @@ fn writes_go_as_their_cases_say() {
 #[test]
 fn reads_go_as_their_cases_say() {
     let begin = |own, mut trackers: Vec<QuorumTracker>| {
-        let mut quorum = ReadQuorum::new(own, PRIMARIES.into(), trackers.remove(0));
+        let mut quorum = ReadQuorum::new(own, PRIMARIES.into(), trackers.remove(0).with_primary());
         let all = PRIMARIES.into_iter().chain(quorum.tracker.is_sloppy().then_some(NodeId(9)));
         quorum.set_candidates(all.filter(|node| *node != own).rev().collect());
         (own, quorum)

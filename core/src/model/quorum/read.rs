@@ -192,10 +192,15 @@ impl ReadQuorum {
 
     /// Returns `Ok` if the quorum is met, or else the error for the client.
     pub(crate) fn result(&self) -> Result<(), Problem> {
-        let (needed, rebuilding) = (self.tracker.needed(), self.tracker.uncounted());
-        match self.tracker.missing() {
-            0 => Ok(()),
-            missing => Err(Problem::NotEnoughReplicas { needed, reachable: needed - missing, rebuilding }),
+        let tracker = &self.tracker;
+        let (needed, missing) = (tracker.needed(), tracker.missing());
+        if missing == 0 {
+            return Ok(());
         }
+        // Without a primary, none of the replies counts.
+        let reachable = if tracker.lacks_primary() { 0 } else { needed - missing };
+        let is_uncounted = |ack: &&Ack| reachable == 0 || !tracker.counts(ack.role);
+        let rebuilding = tracker.acks.iter().filter(|ack| ack.role == Role::Rebuilding).filter(is_uncounted);
+        Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: rebuilding.count() as u32 })
     }
 }

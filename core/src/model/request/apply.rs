@@ -1,8 +1,7 @@
 //! The options of an operation on a replicated type, and the answer to its query.
 
-use super::{Presence, Problem, VALUE_BYTES_MAX};
+use super::{Presence, VALUE_BYTES_MAX};
 use crate::base::id::{Dot, Millis};
-use crate::model::catalog::Protocol;
 use bytes::Bytes;
 
 /// The largest answer that an operation returns, in bytes.
@@ -27,32 +26,6 @@ pub struct ApplyOptions {
     pub observed: Vec<Dot>,
     /// Whether the operation's context is a condition, as in [`Basis::UnlessRemoved`](super::Basis::UnlessRemoved).
     pub unless_removed: bool,
-}
-
-impl ApplyOptions {
-    /// Drops or refuses the options that a cluster of this protocol cannot honor on every node.
-    pub(crate) fn restrict_to(&mut self, protocol: Protocol) -> Result<(), Problem> {
-        if protocol >= Protocol::V9 {
-            return Ok(());
-        }
-        self.observed.clear();
-        if self.require_read_quorum {
-            let reason = "needs protocol 9; once all nodes are upgraded, run `merganser cluster finalize`";
-            return Err(Problem::InvalidArgument { field: "require_read_quorum", reason: reason.into() });
-        }
-        Ok(())
-    }
-
-    /// Returns the oldest protocol in which the options can be forwarded.
-    pub fn protocol(&self) -> Protocol {
-        if self.require_read_quorum || !self.observed.is_empty() {
-            Protocol::V9
-        } else if self.ttl_ms.is_some() || self.extend_ttl || self.query.is_some() {
-            Protocol::V8
-        } else {
-            Protocol::OLDEST
-        }
-    }
 }
 
 /// The answer to the query of an operation.

@@ -98,7 +98,7 @@ impl LoneValues {
             };
             context.clear();
             self.signing_key
-                .append(&mut context, self.keyspace, key, lone.context_stamp(), |token| lone.put_seen(token));
+                .append(&mut context, self.keyspace, key, lone.context_times(), |token| lone.put_seen(token));
             let Lone { dot, stamp, content_type, expires_at, .. } = lone;
             show(LoneValue {
                 key,

@@ -12,7 +12,9 @@ pub struct MergeOptions {
     /// Set if the put's value is a patch. With `Basis::Unsaid`, it edits the current value. Without a time to live,
     /// the document keeps its expiry.
     pub patch: Option<PatchFormat>,
-    /// Set if the put belongs to an update, which only its request id identifies. Since protocol 10.
+    /// Whether the patch has a `test`, which makes it a checked write.
+    pub has_test: bool,
+    /// Set if the put belongs to an update, which only its request id identifies.
     pub update: Option<UpdateRun>,
 }
 

@@ -5,7 +5,6 @@
 
 mod apply;
 mod changes;
-mod downgrade;
 mod items;
 mod merge;
 mod problem;
@@ -17,7 +16,7 @@ use crate::base::key::SortRange;
 use crate::base::record::{Durability, Record};
 use crate::base::ring::Slot;
 use crate::base::uptime::Uptime;
-use crate::model::catalog::{Policy, Protocol, Settings};
+use crate::model::catalog::{Policy, Settings};
 use crate::model::plugin::MergeReport;
 use bytes::Bytes;
 
@@ -43,8 +42,7 @@ pub const SCAN_BYTES_MAX: u32 = 2 << 20;
 pub const SCAN_PAGE_BYTES_MAX: usize = 3 << 20;
 /// Largest operation or query path in bytes.
 pub const OPERATION_BYTES_MAX: usize = 64 << 10;
-/// The reason that goes with [`UnresolvedCause::TimedOut`]. It must not change, because clients before release 0.1.4
-/// look for it.
+/// The reason that goes with [`UnresolvedCause::TimedOut`].
 pub const PLUGIN_TIMED_OUT: &str = "no answer before the request's deadline";
 
 /// The consistency level: how many replicas must reply.
@@ -70,15 +68,6 @@ pub enum Level {
 }
 
 impl Level {
-    /// Returns the equivalent level that releases before protocol 7 know, for a cluster of one datacenter.
-    pub(crate) fn in_one_datacenter(self) -> Level {
-        match self {
-            Level::LocalOne => Level::One,
-            Level::LocalQuorum | Level::EachQuorum => Level::Quorum,
-            other => other,
-        }
-    }
-
     /// Returns the level that a backup or restore needs where keys may not have N replicas, given one that is meant
     /// for N. A write may be acknowledged within any one datacenter, so a quorum of all replicas together could miss
     /// it. Only an atomic write always has a majority of all, and no single datacenter can tell what that chose.
@@ -106,6 +95,15 @@ pub enum Sloppiness {
     Sloppy,
 }
 
+/// Earlier writes of a key that a request must see, as long as they exist.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Session {
+    /// Their context tokens, at most [`AT_LEAST_MAX`].
+    pub contexts: Vec<Bytes>,
+    /// How many primaries of the client's datacenter have acknowledged each of them, at least.
+    pub primary_copies: u32,
+}
+
 /// A client request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Request {
@@ -122,12 +120,19 @@ pub struct Request {
     pub timeout_ms: Option<u64>,
     /// The deadline, in the uptime of any member, after which the sender no longer waits. `None` means no deadline.
     pub until: Option<Uptime>,
+    /// How long before `until` the request was sent, if that differs from its timeout. Admission folds it into
+    /// `timeout_ms`, so it is not forwarded.
+    pub lead_ms: Option<u64>,
     /// An earlier deadline on the clock of `until`, for the write's dot or proposal alone.
     pub store_by_ms: Option<u64>,
+    /// The node that the client called, for a checked write that has been forwarded.
+    pub entry: Option<NodeId>,
     /// For a retried write, how long ago it was first sent. An `lww` write is timestamped as of then.
     pub retry_of_ms_ago: Option<u64>,
     /// Whether the write may have been sent before, at an unknown time.
     pub may_be_retry: bool,
+    /// What the client remembers of the key. Only for a get, a query, or a patch without a context.
+    pub session: Option<Box<Session>>,
     /// The operation to perform.
     pub operation: Operation,
 }
@@ -145,7 +150,10 @@ impl Request {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            lead_ms: None,
             store_by_ms: None,
+            entry: None,
+            session: None,
             operation,
         }
     }
@@ -297,6 +305,19 @@ impl Operation {
         )
     }
 
+    /// Returns whether this is a checked write, which depends on what the key holds.
+    pub fn is_checked(&self) -> bool {
+        match self {
+            Operation::Put { basis, merge, .. } => {
+                basis.is_condition()
+                    || merge.has_test
+                    || (merge.refuse_overlap && matches!(basis, Basis::Context(_)))
+            }
+            Operation::Delete { basis, .. } => basis.is_condition(),
+            _ => false,
+        }
+    }
+
     /// Returns whether the operation mostly waits, so that it must not count as load.
     pub fn is_long_poll(&self) -> bool {
         matches!(self, Operation::Watch(_) | Operation::Changes(_))
@@ -305,27 +326,6 @@ impl Operation {
     /// Returns whether the operation is a put whose value is a patch.
     pub fn is_patch(&self) -> bool {
         matches!(self, Operation::Put { merge, .. } if merge.patch.is_some())
-    }
-
-    /// Returns the oldest protocol in which the operation can be forwarded.
-    pub fn protocol(&self) -> Protocol {
-        match self {
-            Operation::Apply { options, .. } => options.protocol(),
-            Operation::Put { merge, .. } if merge.update.is_some() => Protocol::V10,
-            Operation::Watch(Watch { query: Some(_), .. }) => Protocol::V8,
-            Operation::Changes(_) | Operation::FeedRead { .. } => Protocol::V8,
-            Operation::Watch(_)
-            | Operation::Inspect
-            | Operation::Import { .. }
-            | Operation::Get { want: Want::State, .. } => Protocol::V6,
-            Operation::Put { basis, .. } | Operation::Delete { basis, .. } if basis.is_condition() => {
-                Protocol::V4
-            }
-            Operation::Get { at_least, .. } if !at_least.is_empty() => Protocol::V4,
-            Operation::Query { at_least, .. } if at_least.len() > 1 => Protocol::V4,
-            Operation::Scan(_) | Operation::GetOutcome(_) => Protocol::V4,
-            _ => Protocol::OLDEST,
-        }
     }
 
     /// Returns whether the operation stores new data, so that a full disk must reject it.
@@ -351,10 +351,10 @@ pub enum Want {
 pub enum Basis {
     /// The context token from an earlier read or write of this key.
     Context(Bytes),
-    /// Like `Context`, but the write is rejected if R replicas hold anything that the token does not cover.
+    /// Like `Context`, but the write is rejected if the key holds anything that the token does not cover.
     /// Not supported in lattice keyspaces.
     Unchanged(Bytes),
-    /// The key must have no value: the put is rejected if R replicas hold one. Not supported in lattice
+    /// The key must have no value: the put is rejected if it has one. Not supported in lattice
     /// keyspaces.
     Absent,
     /// Like `Context`, but the write is rejected if the value that the token saw was deleted or has expired. Only for

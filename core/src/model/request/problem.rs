@@ -11,8 +11,8 @@ use bytes::Bytes;
 pub enum Problem {
     /// Too few replicas were available. Nothing was written or read.
     #[error(
-        "not enough replicas: {needed} needed, {reachable} reachable{}; retry later, or lower the \
-         consistency level if the keyspace is not atomic",
+        "not enough replicas: {needed} needed, {reachable} reachable{}; retry later. Outside atomic keyspaces, a put \
+         or patch without a condition needs no majority, and a removal with a query's context needs no read quorum",
         being_rebuilt(*rebuilding)
     )]
     NotEnoughReplicas {
@@ -73,13 +73,12 @@ pub enum Problem {
     },
     /// The condition of a conditional write failed. Nothing was done.
     #[error(
-        "write condition failed: the key has changed or already has a value; nothing was done; read \
-         the key again"
+        "the key has changed since it was read, or already has a value; nothing was done; read the key again"
     )]
     Changed {
         /// A context token that covers what was found.
         context: Bytes,
-        /// Whether this is a retry, and no earlier attempt took effect or ever will. Only an atomic key can tell.
+        /// Whether this is a retry, and no earlier attempt took effect or ever will. Only Paxos can tell.
         is_conclusive: bool,
     },
     /// The write must be merged, and the node no longer has its base. Nothing was done.
@@ -252,8 +251,6 @@ impl UncertainCause {
 /// Why a plugin has produced no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnresolvedCause {
-    /// The outcome comes from, or goes to, a peer before protocol 9.
-    Unspecified,
     /// The plugin failed or declined.
     Failed,
     /// The request's time ran out while the plugin was at work.

@@ -214,7 +214,7 @@ pub(super) fn chain(
         }
     }
     values.sort_by_cached_key(|place| at(*place).lineage.depth());
-    // Nodes of earlier protocols use all values, and all nodes must get the same result.
+    // Stored versions without lists of requests are joined from all their values.
     if !state.lists_requests() {
         return values;
     }

@@ -16,7 +16,6 @@ mod trunk;
 mod work;
 
 use crate::base::id::{ActorId, Dot};
-use crate::base::mutant::{Mutant, mutant};
 use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, Lineage, Past, Siblings};
@@ -34,19 +33,13 @@ const AWAITS_WRITES: &str = "a version builds on writes that have not arrived, a
 
 /// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
 /// If the keyspace merges at write, the result is usually a single [`Base::Replay`] instead.
-pub(crate) fn bases(
-    settings: &Settings,
-    state: &Siblings,
-    shown: &[PluginSibling],
-    mutant: Option<Mutant>,
-) -> Vec<Base> {
+pub(crate) fn bases(settings: &Settings, state: &Siblings, shown: &[PluginSibling]) -> Vec<Base> {
     if settings.merge_at_write {
-        let must_wait = (resends::may_lack_a_copy(state) && !mutant!(mutant, JoinsUnreceivedAttempt))
-            || (state.awaits_original() && !mutant!(mutant, AwaitsCollectedWrites));
+        let must_wait = resends::may_lack_a_copy(state) || state.awaits_original();
         if must_wait {
             return postponed();
         }
-        if let Some(replay) = replay::plan(state, shown, mutant) {
+        if let Some(replay) = replay::plan(state, shown) {
             return vec![replay];
         }
     }
@@ -65,8 +58,8 @@ pub(crate) fn bases(
             places.entry(ancestor.lineage.clone()).or_default().push((version, index));
         }
     }
-    let edits = Resends::of(&pasts, mutant);
-    let attempts = edits.with_attempts(state, mutant);
+    let edits = Resends::of(&pasts);
+    let attempts = edits.with_attempts(state);
     // A keyspace that merges at read has no edit ids.
     let resends = if settings.merge_at_write { edits } else { attempts.clone() };
     let mut search = Search {
@@ -77,10 +70,9 @@ pub(crate) fn bases(
         places: &places,
         calls_left: INNER_CALLS_MAX,
         must_wait: false,
-        mutant,
     };
     let bases = search.bases(lineages);
-    // Nodes of earlier protocols pass the lost base to the plugin, and all nodes must get the same result.
+    // For stored versions without lists of requests, the plugin gets the lost base.
     let awaits_base =
         || bases.iter().any(Base::is_lost) && !awaited_merges(state).is_empty() && state.lists_requests();
     if settings.merge_at_write && (search.must_wait || awaits_base()) {
@@ -129,7 +121,6 @@ struct Search<'a> {
     calls_left: usize,
     /// Whether a base depends on writes that have yet to arrive.
     must_wait: bool,
-    mutant: Option<Mutant>,
 }
 
 impl Search<'_> {
@@ -181,7 +172,7 @@ impl Search<'_> {
             None => common.latest_within(&kept).into_iter().map(|index| kept[index]).collect(),
         };
         let is_complete = Lineage::union(latest.iter().copied().cloned().collect()) == *common;
-        if latest.is_empty() || (!is_complete && !mutant!(self.mutant, OlderBaseServes)) {
+        if latest.is_empty() || !is_complete {
             return None;
         }
         if resends::may_count_twice(self.state, &latest) {

@@ -9,17 +9,15 @@
 use super::steps::{self, Before, Plan, Step};
 use super::{Place, RESTORED_BYTES_MAX, Resends, last_dot};
 use crate::base::id::Dot;
-use crate::base::mutant::{Mutant, mutant};
 use crate::model::plugin::{Base, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, EditId, Era, Extent, Lineage, Past, Siblings, Version};
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// The total size of the values through which one join may go back in undo logs. It does so on the event loop.
 const UNDONE_BYTES_MAX: usize = 64 << 20;
 
 /// Returns the steps that join `shown`, or `None` if bases must be searched among the ancestors instead.
-pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mutant>) -> Option<Base> {
+pub(super) fn plan(state: &Siblings, shown: &[PluginSibling]) -> Option<Base> {
     if shown.len() < 2 || shown.iter().any(|sibling| sibling.content.is_none()) {
         return None;
     }
@@ -32,14 +30,11 @@ pub(super) fn plan(state: &Siblings, shown: &[PluginSibling], mutant: Option<Mut
         let is_blind = is_blind(past, version);
         (own.lineage.follows_merge() && !is_blind, is_blind.then_some(own.stamp), own.dot)
     });
-    if mutant!(mutant, NewestIsTrunk) {
-        versions.sort_by_key(|(_, version)| Reverse(version.stamp));
-    }
     let mut pasts = Vec::from_iter(versions.into_iter().map(|(past, _)| past));
     pasts.extend(state.hidden().map(|(dot, version)| Past::of(*dot, version)));
-    let resends = Resends::of(&pasts, mutant);
+    let resends = Resends::of(&pasts);
     restore_copies(&mut pasts, state.values().count(), &resends);
-    let mut plans = steps::find(state, &pasts, &resends, mutant);
+    let mut plans = steps::find(state, &pasts, &resends);
     let last = plans.pop()?;
     // Each plan has its own budget of restored bytes.
     let better = plans.into_iter().find_map(|plan| restore_plan(&mut pasts.clone(), plan));

@@ -1,7 +1,6 @@
 //! Finds the edits that several coordinators have applied, so that a join does not apply one twice (R23).
 
 use crate::base::id::Dot;
-use crate::base::mutant::{Mutant, mutant};
 use crate::model::version::{DotSet, Lineage, Past, Siblings, StoredRequest};
 
 /// The size of the hash table that finds repeated ids. With more buckets, fewer writes remain to be sorted.
@@ -13,9 +12,9 @@ pub(super) struct Resends(Vec<Vec<Dot>>);
 
 impl Resends {
     /// Finds the copies by their edit ids.
-    pub(super) fn of(pasts: &[Past], mutant: Option<Mutant>) -> Resends {
+    pub(super) fn of(pasts: &[Past]) -> Resends {
         let mut writes: Vec<(u128, Dot)> = Vec::new();
-        for past in pasts.iter().filter(|_| !mutant!(mutant, ReplaysResends)) {
+        for past in pasts {
             writes.extend(past.edits.iter().map(|edit| (edit.id.number(), edit.dot)));
             // A pinned value can be older than all edits in the list.
             writes
@@ -26,10 +25,9 @@ impl Resends {
 
     /// Adds the copies that only their requests reveal: those from before a delete, and those of a keyspace that
     /// merges at read.
-    pub(super) fn with_attempts(&self, state: &Siblings, mutant: Option<Mutant>) -> Resends {
+    pub(super) fn with_attempts(&self, state: &Siblings) -> Resends {
         let mut all = self.0.clone();
-        let writes = state.requests().filter(|_| !mutant!(mutant, ReplaysResends));
-        let writes = writes.map(|write| (u128::from_be_bytes(write.mark.request().0), write.dot));
+        let writes = state.requests().map(|write| (u128::from_be_bytes(write.mark.request().0), write.dot));
         for attempts in repeated(writes.collect()) {
             match all.iter_mut().find(|copies| copies.iter().any(|dot| attempts.contains(dot))) {
                 Some(copies) => copies.extend(attempts),

@@ -15,7 +15,6 @@ use super::kept::Kept;
 use super::trunk::Replay;
 use super::{Place, Resends, retries, winners_can_differ};
 use crate::base::id::Dot;
-use crate::base::mutant::{Mutant, mutant};
 use crate::model::version::{Past, Siblings};
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -89,8 +88,8 @@ pub(super) struct Rules<'a> {
 /// Returns the ways to join the versions, best first. There can be several, because the values of one may be too large to
 /// restore. `pasts` are those of the state's values, in the order in which they are joined, followed by those of its
 /// hidden versions.
-pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends, mutant: Option<Mutant>) -> Vec<Plan> {
-    let attempts = resends.with_attempts(state, mutant);
+pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends) -> Vec<Plan> {
+    let attempts = resends.with_attempts(state);
     let kept = Kept::of(state, pasts, &attempts);
     let versions = Vec::from_iter((0..kept.chains.len()).map(|version| &kept.at((version, 0)).lineage));
     // A hidden retry is not replayed, but its other attempt must still follow what the retry overwrote.
@@ -104,7 +103,7 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends, mutant: 
 
     let basic = Rules { resends, postponed: &[], joined: &[], accepts: Accepts::Joins, deleted: None };
     let mut trunks = Vec::from_iter(0..versions.len().min(TRUNKS_MAX));
-    // Nodes of earlier protocols know only the basic rule, and all nodes must get the same result.
+    // Stored versions without lists of requests are joined by the basic rule alone.
     if !state.lists_requests() {
         return search(&kept, basic, &[Accepts::Joins], &trunks);
     }
@@ -116,17 +115,14 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends, mutant: 
             .any(|dot| versions[*version].dots.contains(*dot) && !versions[0].dots.contains(*dot))
     }));
 
-    let mut accepted = Vec::new();
-    if !mutant!(mutant, StepSpansJoin) {
-        accepted.push(Accepts::Edits);
-    }
+    let mut accepted = vec![Accepts::Edits];
     if !kept.without_base.is_empty() && winners_can_differ(state) {
         accepted.push(Accepts::Resolutions);
     }
     accepted.push(Accepts::Joins);
 
     let mut preferred = Vec::new();
-    if !attempts.is_empty() && !mutant!(mutant, ReplaysFirstAttempt) {
+    if !attempts.is_empty() {
         let unordered = Rules { resends: &attempts, ..basic };
         // An attempt that is already joined still counts, because its value may be kept as a step.
         if !copies.is_empty() || !joined.is_empty() {
@@ -135,8 +131,7 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends, mutant: 
         preferred.push(unordered);
     }
 
-    let deleted =
-        LazyCell::new(|| Deleted::of(state, pasts).filter(|_| !mutant!(mutant, SuccessorNeedsBase)));
+    let deleted = LazyCell::new(|| Deleted::of(state, pasts));
     for rules in preferred.into_iter().chain([basic]) {
         let mut plans = search(&kept, rules, &accepted, &trunks);
         if plans.is_empty() && deleted.is_some() {
@@ -148,7 +143,7 @@ pub(super) fn find(state: &Siblings, pasts: &[Past], resends: &Resends, mutant: 
             plans = search(&kept, Rules { deleted: deleted.as_ref(), ..rules }, &accepted, &trunks);
         }
         if !plans.is_empty() {
-            for plan in plans.iter_mut().filter(|_| !mutant!(mutant, ReplaysFirstAttempt)) {
+            for plan in &mut plans {
                 retries::mark_late_steps(plan, &kept, &attempts);
             }
             return plans;

@@ -405,7 +405,7 @@ mod tests {
         for past in &mut pasts {
             past.push(version(&[(1, 1)]), Some((0, Bytes::new())), None);
         }
-        let (state, resends) = (Siblings::default(), Resends::of(&[], None));
+        let (state, resends) = (Siblings::default(), Resends::of(&[]));
         let chains = vec![
             chain(&state, &pasts, 0, pasts.len(), &resends),
             chain(&state, &pasts, 1, pasts.len(), &resends),

@@ -7,7 +7,7 @@
 //! Two states merge into the higher promise and the higher accepted state. Anti-entropy and rebalancing therefore
 //! carry Paxos state like any other. See `docs/decisions/atomic.md`.
 
-use super::{Content, Register, RequestMark, Version};
+use super::{Content, Register, RequestMark, Stamp, Version};
 use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::ring::PlanVersion;
 
@@ -20,7 +20,7 @@ const NUMBERS_PER_MS: u64 = 1_000;
 /// The bits of a term that hold the plan. The generation is above them.
 const PLAN_BITS: u32 = 40;
 /// How long garbage collection leaves an unfinished round to its proposer.
-const UNFINISHED_MS: u64 = 2_000;
+pub(crate) const UNFINISHED_MS: u64 = 2_000;
 
 /// Orders the rounds of a key. A write's *revision* is the ballot of the round that introduced it.
 ///
@@ -45,6 +45,26 @@ impl Ballot {
     /// Returns the first ballot number of a millisecond.
     pub fn number_at(wall: Millis) -> u64 {
         wall.0.saturating_mul(NUMBERS_PER_MS)
+    }
+
+    /// Returns the first ballot of `term` that begins a run, and lies above both this ballot and the clock.
+    ///
+    /// A *run* is the ballots of one millisecond. The proposer of checked writes that wins the promise for the first
+    /// owns them all, because no other asks for one in between.
+    pub fn next_run(self, term: u64, wall: Millis) -> Ballot {
+        let lowest = if self.term == term { self.time().after(1) } else { Millis(0) };
+        Ballot { term, number: Ballot::number_at(lowest.max(wall)) }
+    }
+
+    /// Returns how many ballots follow this one in its run.
+    pub fn left_in_run(self) -> u64 {
+        NUMBERS_PER_MS - 1 - self.number % NUMBERS_PER_MS
+    }
+
+    /// Returns the ballot that follows this one in its run.
+    pub fn next(self) -> Ballot {
+        assert!(self.left_in_run() > 0, "a proposer uses only the ballots that it owns");
+        Ballot { number: self.number + 1, ..self }
     }
 
     /// Returns the time for which the number stands.
@@ -75,8 +95,17 @@ pub struct PastWrite {
     pub revision: Ballot,
     /// When it was proposed. The times of a key's writes never decrease.
     pub at: Millis,
+    /// For a checked write, the rest of its timestamp. It is 0 in an atomic key, which does not store it.
+    pub logical: u32,
     /// The mark of its request.
     pub request: RequestMark,
+}
+
+impl PastWrite {
+    /// Returns the timestamp of a checked write.
+    pub fn stamp(&self) -> Stamp {
+        Stamp { millis: self.at.0, logical: self.logical }
+    }
 }
 
 /// The last writes of a key, by which a retry learns whether its first attempt took effect.
@@ -214,7 +243,12 @@ mod tests {
     fn history(times: impl IntoIterator<Item = u64>) -> History {
         let mut history = History::default();
         for (number, at) in (10..).zip(times) {
-            let write = PastWrite { revision: ballot(number), at: Millis(at), request: RequestMark([0; 16]) };
+            let write = PastWrite {
+                revision: ballot(number),
+                at: Millis(at),
+                logical: 0,
+                request: RequestMark([0; 16]),
+            };
             history.push(write, WINDOW_MS);
         }
         history

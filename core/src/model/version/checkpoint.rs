@@ -78,7 +78,8 @@ impl KeyState {
                 if seen == *siblings.seen() {
                     return None;
                 }
-                let short = Siblings::from_parts(seen, siblings.iter().cloned().collect())?;
+                let mut short = Siblings::from_parts(seen, siblings.iter().cloned().collect())?;
+                short.consensus.clone_from(&siblings.consensus);
                 Some(KeyState::Causal(short.with_done(siblings.done().clone())))
             }
             KeyState::Lww(_) | KeyState::Atomic(_) => None,

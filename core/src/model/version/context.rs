@@ -2,7 +2,7 @@
 //! size, and signed so that they cannot be forged.
 //!
 //! ```text
-//!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp? │ lineage? │ value hash?
+//!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp or creation? │ lineage? │ value hash?
 //!                       │ required dot? │ replaced eras … │ MAC 16 B
 //!   version 2 │ key id  │ the same
 //! ```
@@ -39,17 +39,19 @@ const FORMAT_OF_SECRET: u8 = 1;
 /// The format of tokens that name their signing key.
 const FORMAT: u8 = 2;
 const HAS_STAMP: u8 = 1;
-/// This flag and the two below it are set in keyspaces that keep ancestors, since protocol 5. A lattice's lineage
+/// Stands in the place of a stamp's logical part, which is never this large, if the time is that of the key's creation.
+const CREATION: u64 = 1 << 32;
+/// This flag and the two below it are set in keyspaces that keep ancestors. A lattice's lineage
 /// holds its [`SeenMarks`].
 const HAS_LINEAGE: u8 = 2;
 const SHOWS_NOTHING: u8 = 4;
 const SHOWS_VALUE: u8 = 8;
-/// The key was deleted or had expired. Versions before 0.1.3 ignore this flag.
+/// The key was deleted or had expired.
 const SAW_DELETED: u8 = 16;
-/// This flag and the next are set only in keyspaces that merge at write, since protocol 8.
+/// This flag and the next are set only in keyspaces that merge at write.
 const MERGES_AT_WRITE: u8 = 32;
 const REQUIRES: u8 = 64;
-/// The keyspace is atomic, since protocol 8. The client libraries read this flag, so it must keep its place.
+/// The keyspace is atomic. The client libraries read this flag, so it must keep its place.
 const ATOMIC: u8 = 128;
 const MAC_BYTES: usize = 16;
 /// Inputs to the MAC up to this length are hashed in one call.
@@ -62,6 +64,8 @@ pub struct Context {
     pub seen: DotSet,
     /// In `lww` keyspaces, the highest timestamp seen, so that a write wins over what its client read.
     pub stamp: Option<Stamp>,
+    /// When the key was created, or 0 (see `creation`).
+    pub created: Millis,
     /// In keyspaces that keep ancestors, what the client's next write descends from.
     pub parent: Option<Box<Parent>>,
     /// The requests of the newest writes in the lineage of `parent`.
@@ -94,7 +98,7 @@ impl Context {
     pub(crate) fn of_state(state: &KeyState, now: Millis, shown: Option<Shown>) -> Context {
         let mut seen = state.seen();
         let parent = match (state, shown) {
-            (KeyState::Causal(siblings), Some(shown)) if !state.is_empty() => {
+            (KeyState::Causal(siblings), Some(shown)) if !state.is_unwritten() => {
                 // The client may later replace a version with a write whose lineage is another, as after a merge or
                 // in a new era. That write must also replace the versions that this one would have hidden.
                 seen.join(&siblings.awaited());
@@ -104,13 +108,20 @@ impl Context {
             }
             _ => None,
         };
-        let saw_deleted = !state.is_empty() && !state.is_live(now);
+        let saw_deleted = !state.is_unwritten() && !state.is_live(now);
         let marks = match state {
             KeyState::Lattice(fragments) => fragments.seen_marks(&seen, None, now),
             _ => SeenMarks::default(),
         };
         let requests = state.seen_requests(parent.as_deref());
-        Context { parent, requests, marks, saw_deleted, ..Context::of(&seen, state) }
+        Context {
+            created: state.created(now),
+            parent,
+            requests,
+            marks,
+            saw_deleted,
+            ..Context::of(&seen, state)
+        }
     }
 
     /// Returns whether a token identifies one value, which a put may then send as its base. The token is not
@@ -314,17 +325,22 @@ impl std::fmt::Debug for SigningKey {
 }
 
 impl SigningKey {
-    /// Appends a signed context token for this key, with `stamp` and the dots that `put_seen` writes.
+    /// Appends a signed context token for this key, with these times and the dots that `put_seen` writes.
     #[inline(always)]
     pub(crate) fn append(
         &self,
         tokens: &mut BytesMut,
         keyspace: KeyspaceId,
         key: &[u8],
-        stamp: Option<Stamp>,
+        (stamp, created): (Option<Stamp>, Millis),
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
-        self.append_with(tokens, (keyspace, key), &Context { stamp, ..Context::default() }, put_seen);
+        self.append_with(
+            tokens,
+            (keyspace, key),
+            &Context { stamp, created, ..Context::default() },
+            put_seen,
+        );
     }
 
     #[inline(always)]
@@ -337,7 +353,11 @@ impl SigningKey {
     ) {
         let marks =
             context.marks.to_lineage(&context.seen).map(|lineage| Parent::new(lineage, Shown::Unknown));
-        let (stamp, parent) = (context.stamp, context.parent.as_deref().or(marks.as_ref()));
+        let parent = context.parent.as_deref().or(marks.as_ref());
+        let time = match context.stamp {
+            Some(stamp) => Some((stamp.millis, u64::from(stamp.logical))),
+            None => (context.created > Millis(0)).then_some((context.created.0, CREATION)),
+        };
         let (begin, SigningKey { id, secret }) = (tokens.len(), self);
         tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
         if *id != 0 {
@@ -349,7 +369,7 @@ impl SigningKey {
             Some(Shown::Nothing) => HAS_LINEAGE | SHOWS_NOTHING,
             Some(Shown::Value(_)) => HAS_LINEAGE | SHOWS_VALUE,
         };
-        if stamp.is_some() {
+        if time.is_some() {
             flags |= HAS_STAMP;
         }
         if context.merges_at_write {
@@ -366,9 +386,9 @@ impl SigningKey {
         }
         tokens.extend_from_slice(&[flags]);
         put_seen(tokens);
-        if let Some(stamp) = stamp {
-            tokens.varint(stamp.millis);
-            tokens.varint(u64::from(stamp.logical));
+        if let Some((millis, logical)) = time {
+            tokens.varint(millis);
+            tokens.varint(logical);
         }
         if let Some(Parent { lineage, shown, .. }) = parent {
             lineage.put(tokens);
@@ -421,7 +441,15 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     let flags = reader.u8("context flags")?;
     let mut seen = read_dots(&mut reader)?;
     let requests = SeenRequests::take(&mut seen);
-    let stamp = if flags & HAS_STAMP != 0 { Some(read_stamp(&mut reader)?) } else { None };
+    let (mut stamp, mut created) = (None, Millis(0));
+    if flags & HAS_STAMP != 0 {
+        match (reader.varint("stamp")?, reader.varint("stamp")?) {
+            (millis, CREATION) => created = Millis(millis),
+            (millis, logical) => {
+                stamp = Some(Stamp { millis, logical: logical.try_into().map_err(|_| Malformed("stamp"))? })
+            }
+        }
+    }
     let mut lineage = if flags & HAS_LINEAGE != 0 { Some(Lineage::read(&mut reader)?) } else { None };
     let shown = match flags & (SHOWS_NOTHING | SHOWS_VALUE) {
         0 => Shown::Unknown,
@@ -440,6 +468,7 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
     Ok(Context {
         seen,
         stamp,
+        created,
         parent,
         requests,
         marks,
@@ -604,6 +633,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Millis(0),
             ancestry: None,
         };
         let state = Siblings::from_parts(seen.clone(), vec![(last, version)]).expect("its dot was seen");

@@ -14,8 +14,11 @@ use crate::base::id::{Dot, Millis};
 
 /// How long a client may keep retrying a write.
 pub const RETRY_WINDOW_MS: u64 = 60_000;
-/// The maximum number of completed requests that a key remembers.
-pub(crate) const DONE_MAX: usize = 8;
+/// How many completed requests a key remembers while its nodes are connected. Protocol 10 allows no more.
+pub const DONE_USUAL: usize = 8;
+
+/// How many it remembers while a node that was cut off may return with another attempt.
+pub(crate) const DONE_MAX: usize = 32;
 
 /// A completed request. Entries are ordered by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +29,12 @@ pub struct Done {
     pub dot: Dot,
     /// The request's mark.
     pub request: RequestMark,
+}
+
+impl Done {
+    fn is_recent(&self, now: Millis) -> bool {
+        self.stamp.millis.saturating_add(RETRY_WINDOW_MS) >= now.0
+    }
 }
 
 /// A key's most recent completed requests, in ascending order. During a write or merge it can exceed `DONE_MAX`.
@@ -40,7 +49,7 @@ impl DoneSet {
     }
 
     /// Returns the entries in ascending order.
-    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Done> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Done> {
         self.0.iter()
     }
 
@@ -70,14 +79,28 @@ impl DoneSet {
         }
     }
 
-    /// Evicts the oldest entries until the set is within its limit.
-    pub(super) fn keep_newest(&mut self) {
-        self.0.drain(..self.0.len().saturating_sub(DONE_MAX));
+    /// Evicts the oldest entries until at most `count` are left.
+    pub(crate) fn keep_newest(&mut self, count: usize) {
+        self.0.drain(..self.0.len().saturating_sub(count));
     }
 
-    /// Drops the entries that are outside the retry window at `now`.
+    /// Returns whether [`DoneSet::forget_older`] would drop anything.
+    pub(crate) fn has_surplus(&self, now: Millis) -> bool {
+        self.0.len() > DONE_USUAL || self.0.first().is_some_and(|done| !done.is_recent(now))
+    }
+
+    /// Returns whether the set may have dropped a request from this time or later. `newest` is the key's last write.
+    pub(crate) fn may_have_forgotten(&self, since: Millis, newest: Stamp) -> bool {
+        // Older entries can have gaps, after a merge with a shorter set.
+        let oldest = self.0.iter().nth_back(DONE_USUAL - 1);
+        since.after(RETRY_WINDOW_MS).0 <= newest.millis
+            || oldest.is_some_and(|done| since.0 <= done.stamp.millis)
+    }
+
+    /// Drops the entries that are beyond the usual number, or outside the retry window at `now`.
     pub(crate) fn forget_older(&mut self, now: Millis) {
-        self.0.retain(|done| done.stamp.millis.saturating_add(RETRY_WINDOW_MS) >= now.0);
+        self.keep_newest(DONE_USUAL);
+        self.0.retain(|done| done.is_recent(now));
     }
 }
 
@@ -102,8 +125,8 @@ mod tests {
         let (mut forward, mut backward) = (DoneSet::default(), DoneSet::default());
         (1..=100).for_each(|millis| forward.join(&done(millis)));
         (1..=100).rev().for_each(|millis| backward.join(&done(millis)));
-        forward.keep_newest();
-        backward.keep_newest();
+        forward.keep_newest(DONE_MAX);
+        backward.keep_newest(DONE_MAX);
         assert_eq!(forward, backward);
         assert_eq!(forward.iter().len(), DONE_MAX);
         assert!(forward.iter().any(|done| done.stamp.millis == 100));

@@ -19,7 +19,7 @@ impl KeyState {
             Content::Value(_) => version.expires_at,
         };
         match self {
-            KeyState::Causal(siblings) if siblings.seen().is_empty() => None,
+            _ if self.is_unwritten() => self.consensus().map(|_| Millis(0)),
             KeyState::Causal(siblings) => {
                 let mut last = Millis(0);
                 for (_, version) in siblings.visible() {
@@ -30,9 +30,9 @@ impl KeyState {
             KeyState::Lww(register) => ends(&register.winner.as_ref()?.1),
             KeyState::Atomic(state) => match &state.register.winner {
                 Some((_, version)) => ends(version),
-                None => (!state.is_empty()).then_some(Millis(0)),
+                None => Some(Millis(0)),
             },
-            KeyState::Lattice(state) if state.is_unwritten() || state.epoch > 0 => None,
+            KeyState::Lattice(state) if state.epoch > 0 => None,
             KeyState::Lattice(state) if state.is_empty() => Some(Millis(0)),
             KeyState::Lattice(state) => Fragments::expiry_of(state.iter()),
         }
@@ -49,11 +49,12 @@ impl KeyState {
     /// could give a new write a lower timestamp, and members with the marker would reject that write as a
     /// late copy (R15).
     pub fn collectable_at(&self) -> Option<Millis> {
-        match self {
-            KeyState::Lww(register) => Some(self.gone_at()?.max(Millis(register.stamp().millis))),
-            KeyState::Atomic(state) => state.collectable_at(),
-            KeyState::Causal(_) | KeyState::Lattice(_) => self.gone_at(),
-        }
+        let at = match self {
+            KeyState::Lww(register) => self.gone_at()?.max(Millis(register.stamp().millis)),
+            KeyState::Atomic(state) => state.collectable_at()?,
+            KeyState::Causal(_) | KeyState::Lattice(_) => self.gone_at()?,
+        };
+        self.consensus().map_or(Some(at), |consensus| Some(at.max(consensus.kept_until()?)))
     }
 
     /// Returns the state with empty values. It has the same digest.
@@ -70,6 +71,7 @@ impl KeyState {
         };
         let bare_register = |register: &Register| Register {
             winner: register.winner.as_ref().map(|(dot, version)| (*dot, bare(version))),
+            consensus: register.consensus.clone(),
         };
         match self {
             KeyState::Causal(siblings) => {
@@ -154,6 +156,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at,
+            created: Millis(0),
             ancestry: None,
         }
     }

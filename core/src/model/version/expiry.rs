@@ -87,7 +87,7 @@ impl KeyState {
                 Cow::Owned(live) => Cow::Owned(KeyState::Causal(live)),
                 Cow::Borrowed(_) => Cow::Borrowed(self),
             },
-            KeyState::Lww(Register { winner: Some((dot, version)) }) if version.is_expired(now) => {
+            KeyState::Lww(Register { winner: Some((dot, version)), .. }) if version.is_expired(now) => {
                 let version = Version { content: Content::Tombstone, ..version.clone() };
                 Cow::Owned(KeyState::Lww(Register::of(*dot, version)))
             }
@@ -175,6 +175,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: expires_at.map(Millis),
+            created: Millis(0),
             ancestry: None,
         }
     }

@@ -67,7 +67,7 @@ mod tests {
     use crate::base::id::ActorId;
     use crate::model::version::{Content, Stamp, Version};
     use bytes::Bytes;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     fn version() -> Version {
         Version {
@@ -77,6 +77,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Default::default(),
             ancestry: None,
         }
     }

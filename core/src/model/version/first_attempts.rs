@@ -33,7 +33,7 @@ pub(crate) fn rank_of_retry(ago_ms: u64) -> u32 {
 }
 
 impl RequestMark {
-    /// Returns the mark under which protocol 8, which has no ranks, stores a retry that covers the first attempt.
+    /// For a mark without a rank, returns that of the retry that covers its first attempt, or the reverse.
     #[must_use]
     pub fn of_retry(mut self) -> RequestMark {
         self.0[15] ^= 1;
@@ -113,7 +113,7 @@ impl Version {
             && self.has_rank()
     }
 
-    /// Returns whether a client wrote the version under protocol 9 or later.
+    /// Returns whether the version has a mark with a rank.
     pub(super) fn has_rank(&self) -> bool {
         self.request.is_some_and(|mark| mark.rank().is_some())
     }

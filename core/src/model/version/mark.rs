@@ -6,7 +6,7 @@
 //!    6 bytes of the id's hash │ 2 of the context's hash │ a tag, 20 bits │ rank, 12 bits │ the same
 //! ```
 //!
-//! Since protocol 9, siblings have the second form, whose *rank* orders the attempts of a request.
+//! Siblings are written with the second form, whose *rank* orders the attempts of a request. Stored ones may have either.
 //!
 //! The hashes are unkeyed XXH3, because a client that makes two of its requests collide harms only itself.
 //! The id itself is not stored, because a lookup always supplies it.

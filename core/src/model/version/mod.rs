@@ -9,14 +9,16 @@
 //!
 //! A causal state is a multi-value register with explicit dots, as in a dotted version vector set (Almeida,
 //! Baquero, Gonçalves, Preguiça, Fonte, DAIS 2014). Two states of any kind merge into their least upper bound
-//! without calling a plugin.
+//! without calling a plugin. Causal and `lww` states can also hold the Paxos state of checked writes (`consensus`).
 
 pub mod acceptor;
 mod antichain;
 mod checkpoint;
 pub mod clock;
 pub mod codec;
+mod consensus;
 pub mod context;
+mod creation;
 mod deletion;
 pub mod done;
 mod edits;
@@ -44,10 +46,11 @@ mod validation;
 pub use acceptor::{Acceptor, Ballot};
 pub use checkpoint::Departure;
 pub use clock::{DotSet, Span};
+pub use consensus::{CheckedDots, Consensus};
 pub(crate) use context::BadToken;
 pub use context::{Context, TokenSigner};
 pub use deletion::Deletion;
-pub use done::{Done, DoneSet};
+pub use done::{DONE_USUAL, Done, DoneSet};
 pub(crate) use edits::{AppliedEdit, Edits};
 pub use edits::{EDITS_MAX, EditId};
 pub(crate) use fill::{filled, squeezed};

@@ -22,7 +22,7 @@ impl Siblings {
     /// The new writes must have seen nothing of `older`, because the part does not record it.
     pub(crate) fn added_to(&self, older: &Siblings) -> Option<Siblings> {
         let seen = self.seen().minus(older.seen());
-        if seen.is_empty() {
+        if seen.is_empty() || self.consensus != older.consensus {
             return None;
         }
         let part = self.part(seen)?;
@@ -32,9 +32,16 @@ impl Siblings {
         is_exact.then_some(part)
     }
 
-    /// Returns whether a merge with this state would keep none of the versions of `other`.
+    /// Returns whether a merge with this state would keep none of the values of `other`.
     pub(crate) fn supersedes_all(&self, other: &Siblings) -> bool {
-        other.iter().all(|(dot, _)| self.seen().contains(*dot) && !self.is_live(*dot))
+        let progress = |siblings: &Siblings| siblings.consensus.as_ref().map(|it| it.progress());
+        let keeps_proposal = other.has_open_proposal() && progress(self) <= progress(other);
+        !keeps_proposal && other.iter().all(|(dot, _)| self.seen().contains(*dot) && !self.is_live(*dot))
+    }
+
+    /// Returns whether a proposal waits beside the versions.
+    pub(crate) fn has_open_proposal(&self) -> bool {
+        self.consensus.as_ref().is_some_and(|consensus| consensus.proposal.is_some())
     }
 
     fn is_live(&self, dot: Dot) -> bool {
@@ -61,6 +68,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: (counter == 1).then_some(Millis(1)),
+            created: Millis(0),
             ancestry: None,
         };
         let mut context = DotSet::new();

@@ -27,12 +27,11 @@ const USUAL_ENTRIES: usize = 18;
 const HAS_DOT: u8 = 1;
 const TYPED: u8 = 2;
 const HAS_VALUE: u8 = 4;
-/// This flag and those below it exist since protocol 8.
 const HAS_EDIT: u8 = 8;
 const PINNED: u8 = 16;
-/// Set in a header whose edits have dots. A list without them, from a development build of 0.1.3, is ignored.
+/// Set in a header whose edits have dots. A list without them is ignored.
 const EDIT_DOTS: u8 = 32;
-/// Qualifies an edit. It exists since protocol 9.
+/// Qualifies an edit.
 const LACKS_BASE: u8 = 64;
 const HEADER: u8 = 128;
 /// Follows the ancestors in place of their flags. It reads as a malformed ancestor, so a node that expects nothing more
@@ -46,7 +45,7 @@ pub struct Ancestry {
     pub lineage: Lineage,
     /// The encoded earlier values. Empty for a delete, and in a state without values.
     pub past: Bytes,
-    /// The requests of the newest writes in the lineage. `None` if the version was written before protocol 9.
+    /// The requests of the newest writes in the lineage. A stored version may have no such list.
     pub requests: Option<Requests>,
 }
 
@@ -212,7 +211,7 @@ impl Past {
         if !own.has_value || shared.is_empty() {
             return false;
         }
-        // Some writes have no edit id, such as a blind put from before protocol 9.
+        // Some writes have no edit id, such as a blind put without a list of requests.
         let without_id = self.ancestors.iter().filter(|kept| kept.has_value && kept.edit.is_none());
         without_id.filter_map(|kept| kept.dot).any(|dot| shared.contains(dot))
             || self.edits.iter().any(|edit| shared.contains(edit.dot))
@@ -406,6 +405,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Default::default(),
             ancestry: Some(Box::new(Ancestry { lineage: Lineage::default(), past, requests: None })),
         };
         let mut past = Past::of(dot, &version(Bytes::new()));

@@ -302,6 +302,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Default::default(),
             ancestry: Some(Box::new(Ancestry { lineage, past: Bytes::new(), requests: Some(requests) })),
         }
     }

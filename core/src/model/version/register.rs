@@ -2,20 +2,23 @@
 //!
 //! There are no siblings, so an acknowledged write can be overwritten by one that never saw it.
 
-use super::{DotSet, Stamp, Version};
+use super::{Consensus, DotSet, Stamp, Version};
 use crate::base::id::Dot;
+use std::sync::Arc;
 
 /// The state of an `lww` key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Register {
     /// The winning version, or `None` if the key was never written.
     pub winner: Option<(Dot, Version)>,
+    /// The Paxos state of the key's checked writes.
+    pub consensus: Option<Arc<Consensus>>,
 }
 
 impl Register {
     /// Creates a register from a single write.
     pub fn of(dot: Dot, version: Version) -> Register {
-        Register { winner: Some((dot, version)) }
+        Register { winner: Some((dot, version)), consensus: None }
     }
 
     /// Returns the (timestamp, dot) pair by which versions are ordered.
@@ -25,6 +28,7 @@ impl Register {
 
     /// Merges `other` by keeping the higher version.
     pub fn sync(&mut self, other: &Register) {
+        Consensus::sync(&mut self.consensus, &other.consensus);
         if other.order() > self.order() {
             self.winner.clone_from(&other.winner);
         } else if other.order() == self.order()
@@ -49,7 +53,7 @@ impl Register {
         self.winner.as_ref().map(|(_, version)| version.stamp).unwrap_or_default()
     }
 
-    /// Returns whether the key was never written.
+    /// Returns whether no version was ever written.
     pub fn is_empty(&self) -> bool {
         self.winner.is_none()
     }

@@ -197,8 +197,8 @@ fn take_write(rest: &mut &[u8], actor: &mut Option<ActorId>) -> Option<StoredReq
 }
 
 impl Version {
-    /// Returns whether the version has a list of requests. It was then written under protocol 9 or later, so all nodes
-    /// read it by the rules of that protocol.
+    /// Returns whether the version has a list of requests. Every new version with ancestors has one, and stored ones
+    /// without it keep the meaning with which they were written.
     pub(crate) fn lists_requests(&self) -> bool {
         self.ancestry.as_ref().is_some_and(|ancestry| ancestry.requests.is_some())
     }

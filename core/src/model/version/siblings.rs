@@ -4,11 +4,13 @@
 //! context. The merged context is the union, and a replaced version takes the other attempts of its request with it
 //! (see `first_attempts`). Resolution and sibling limits are handled elsewhere.
 
-use super::{Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version};
+use super::done::{DONE_MAX, DONE_USUAL};
+use super::{Consensus, Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version};
 use crate::base::id::{Dot, Millis, RequestId};
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A causal context, and the live versions in dot order. The context contains every version's dot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub struct Siblings {
     done: DoneSet,
     /// In a reader's view of a state, the redundant versions that it leaves out. They are never stored from here.
     hidden: Vec<(Dot, Version)>,
+    /// The Paxos state of the key's checked writes.
+    pub(super) consensus: Option<Arc<Consensus>>,
 }
 
 impl Siblings {
@@ -33,7 +37,6 @@ impl Siblings {
     #[must_use]
     pub fn with_done(mut self, done: DoneSet) -> Siblings {
         self.done = done;
-        self.done.keep_newest();
         self
     }
 
@@ -141,7 +144,7 @@ impl Siblings {
         self.seen.join(context);
         self.drop_first_attempts();
         self.remove(&self.replaced_attempts());
-        self.done.keep_newest();
+        self.done.keep_newest(DONE_MAX);
         debug_assert!(!self.seen.covers_first_attempt(&version), "{dot} needs the mark of a retry");
         let at = self.versions.partition_point(|(other, _)| *other < dot);
         self.versions.insert(at, (dot, version));
@@ -152,26 +155,43 @@ impl Siblings {
     /// which the local content is kept.
     #[must_use]
     pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
+        let length = self.requests_kept_with(other);
         let reused = self.join(other);
         // This comes first, because the newer requests of one side of a network partition would otherwise evict the only
         // sign that the other side has replaced an attempt.
         self.remove(&self.replaced_attempts());
-        self.done.keep_newest();
+        self.done.keep_newest(length);
         reused
     }
 
     /// Merges an older stored fragment of the same copy into this one. Unlike [`Siblings::sync`], it removes no
     /// duplicate attempts: that takes the whole state, and the disk must return what was written.
     pub(crate) fn fold(&mut self, other: &Siblings) -> Vec<Dot> {
+        let length = self.requests_kept_with(other);
         let reused = self.join(other);
-        self.done.keep_newest();
+        self.done.keep_newest(length);
         reused
+    }
+
+    /// Returns how many replaced requests a merge keeps. Only a write begins or ends a long list, so a state that
+    /// follows the other decides.
+    fn requests_kept_with(&self, other: &Siblings) -> usize {
+        let [mine, theirs] = [self, other].map(|state| state.done.iter().len().max(DONE_USUAL));
+        if mine.max(theirs) == DONE_USUAL {
+            return DONE_USUAL;
+        }
+        match (other.seen.within(&self.seen), self.seen.within(&other.seen)) {
+            (true, false) => mine,
+            (false, true) => theirs,
+            _ => DONE_MAX,
+        }
     }
 
     /// The common part of [`Siblings::sync`] and [`Siblings::fold`]. It keeps all replaced requests of both states.
     fn join(&mut self, other: &Siblings) -> Vec<Dot> {
         let mut reused = Vec::new();
         self.done.join(&other.done);
+        Consensus::sync(&mut self.consensus, &other.consensus);
         if self.seen == other.seen && self.same_dots(other) {
             for ((dot, mine), (_, theirs)) in self.versions.iter_mut().zip(&other.versions) {
                 if !mine.is_same_write(theirs) {
@@ -226,7 +246,7 @@ impl Siblings {
         reused
     }
 
-    /// Drops the first attempts from before protocol 9 that have been retried, as nodes of protocol 8 do.
+    /// Drops the first attempts that have been retried, if their marks have no rank.
     fn drop_first_attempts(&mut self) {
         if self.seen.last(FIRST_ATTEMPTS) > 0 {
             let covered = self
@@ -236,7 +256,7 @@ impl Siblings {
         }
     }
 
-    /// Forgets the replaced requests that were outside the retry window at this time.
+    /// Forgets the replaced requests that are beyond the usual number, or were outside the retry window at this time.
     pub(crate) fn forget_requests(&mut self, at: Millis) {
         self.done.forget_older(at);
     }
@@ -248,26 +268,20 @@ impl Siblings {
         }
     }
 
+    /// Returns whether nodes of protocol 10 cannot decode this state.
+    pub fn needs_protocol_11(&self) -> bool {
+        self.done.iter().len() > DONE_USUAL || self.iter().any(|(_, version)| version.created > Millis(0))
+    }
+
     fn same_dots(&self, other: &Siblings) -> bool {
         self.versions.len() == other.versions.len()
             && self.versions.iter().zip(&other.versions).all(|(mine, theirs)| mine.0 == theirs.0)
     }
 
-    /// Implements `Mutant::CollapseEqualBytes`, which keeps only one dot of identical siblings.
-    pub(crate) fn collapse_equal(&mut self) {
-        let mut kept: Vec<(Dot, Version)> = Vec::new();
-        for entry in std::mem::take(&mut self.versions) {
-            if kept.iter().all(|(_, version)| version.content != entry.1.content) {
-                kept.push(entry);
-            }
-        }
-        self.versions = kept;
-    }
-
     /// Returns a state with the same history and different live versions.
     pub(super) fn with_versions(&self, versions: Vec<(Dot, Version)>) -> Siblings {
-        let siblings =
-            Siblings { seen: self.seen.clone(), versions, done: self.done.clone(), hidden: Vec::new() };
+        let (seen, done, consensus) = (self.seen.clone(), self.done.clone(), self.consensus.clone());
+        let siblings = Siblings { seen, versions, done, hidden: Vec::new(), consensus };
         siblings.check();
         siblings
     }

@@ -3,7 +3,6 @@
 use super::{Acceptor, Ancestry, DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
 use crate::base::id::{Dot, Millis, PluginHash};
 use crate::base::limits::RECORD_BYTES_MAX;
-use crate::base::mutant::{Mutant, mutant};
 use bytes::Bytes;
 
 /// The kind of state that a keyspace's keys hold. It follows from the policy and never changes.
@@ -71,6 +70,8 @@ pub struct Version {
     pub receipt: Option<Receipt>,
     /// When the version expires, by each reader's own clock (see `expiry`).
     pub expires_at: Option<Millis>,
+    /// When the key was created, as the writer knew it (see `creation`). 0 if the key had no conflict log then.
+    pub created: Millis,
     /// The version's lineage and earlier values, if its keyspace kept ancestors when it was written.
     pub ancestry: Option<Box<Ancestry>>,
 }
@@ -115,14 +116,13 @@ impl KeyState {
     }
 
     /// Returns the state as a backup stores it.
-    pub(crate) fn for_backup(self, mutant: Option<Mutant>) -> KeyState {
+    pub(crate) fn for_backup(self) -> KeyState {
         match self {
-            KeyState::Atomic(acceptor) if !mutant!(mutant, RestoreKeepsBallots) => {
-                KeyState::Atomic(acceptor.for_backup())
-            }
+            KeyState::Atomic(acceptor) => KeyState::Atomic(acceptor.for_backup()),
             // No attempt reaches a restored keyspace, and any cluster can restore a state that remembers none.
             KeyState::Lattice(fragments) => KeyState::Lattice(fragments.with_attempts(Vec::new())),
-            other => other,
+            // The cluster that restores the key may have a lower plan, and could never outbid its ballots.
+            other => other.without_consensus(),
         }
     }
 
@@ -202,8 +202,13 @@ impl KeyState {
         }
     }
 
-    /// Returns whether the key was never written.
+    /// Returns whether the key needs no record.
     pub fn is_empty(&self) -> bool {
+        self.is_unwritten() && self.consensus().is_none()
+    }
+
+    /// Returns whether the key was never written. It may have the promise for a checked write.
+    pub fn is_unwritten(&self) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.seen().is_empty(),
             KeyState::Lww(register) => register.is_empty(),
@@ -221,11 +226,16 @@ impl KeyState {
             KeyState::Lww(_) | KeyState::Atomic(_) => 0,
             KeyState::Lattice(fragments) => fragments.iter().map(|fragment| fragment.value.len()).sum(),
         };
-        size_bytes > RECORD_BYTES_MAX / 4
+        size_bytes + self.open_proposal().map_or(0, |proposal| proposal.body.len()) > RECORD_BYTES_MAX / 4
     }
 
     /// Returns the state's [`Digest`].
     pub fn digest(&self) -> Digest {
-        super::codec::digest(self)
+        super::codec::digest(self, self.consensus())
+    }
+
+    /// Returns the digest of what readers see, which leaves out the Paxos state of checked writes.
+    pub fn digest_of_versions(&self) -> Digest {
+        super::codec::digest(self, None)
     }
 }

@@ -32,7 +32,7 @@ pub enum ConsensusMessage {
     At(Head),
     /// Consecutive decrees that were chosen.
     Chosen(Vec<Arc<Decree>>),
-    /// A chosen decree that changes the layout (protocol 9).
+    /// A chosen decree that changes the layout.
     ChosenDelta(Box<DecreeDelta>),
     /// The sender's latest metadata, in full.
     Metadata(Box<Metadata>),

@@ -1,10 +1,10 @@
-//! The Paxos messages of atomic keyspaces, since protocol 8.
+//! The Paxos messages of atomic keys and checked writes.
 
 use crate::base::id::{KeyspaceId, OpId};
 use crate::base::record::Record;
 use crate::base::wire::{Malformed, Reader, Writer};
-use crate::model::version::Ballot;
 use crate::model::version::codec::{put_ballot, put_record, read_ballot, read_record};
+use crate::model::version::{Ballot, Digest};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// A message between the proposer of a key and one of its replicas.
@@ -20,6 +20,9 @@ pub enum AtomicMessage {
         key: Bytes,
         /// The phase of the round.
         phase: Phase,
+        /// For checked writes, the digest of the versions that the proposer has. A replica with other versions sends
+        /// its state or, in the phase `Accept`, refuses.
+        versions: Option<Digest>,
     },
     /// A replica's vote. What it says is durable.
     Vote {
@@ -45,7 +48,7 @@ pub enum Phase {
         /// The ballot whose state the proposer has.
         known: Ballot,
     },
-    /// Accept this encoded state, which contains its ballot.
+    /// Accept this encoded state, which contains its ballot. For checked writes, it has an open proposal and no versions.
     Accept(Record),
 }
 
@@ -86,12 +89,13 @@ impl AtomicMessage {
 
     pub(super) fn put(&self, b: &mut BytesMut) {
         match self {
-            AtomicMessage::Request { op, keyspace, key, phase } => {
-                b.put_u8(1);
+            AtomicMessage::Request { op, keyspace, key, phase, versions } => {
+                b.put_u8(if versions.is_some() { 3 } else { 1 });
                 b.put_u64(op.0);
                 b.varint(u64::from(keyspace.0));
                 b.bytes(key);
                 phase.put(b);
+                versions.iter().for_each(|digest| b.put_slice(&digest.0));
             }
             AtomicMessage::Vote { op, vote } => {
                 b.put_u8(2);
@@ -104,9 +108,10 @@ impl AtomicMessage {
     pub(super) fn read(r: &mut Reader) -> Result<AtomicMessage, Malformed> {
         let (kind, op) = (r.u8("atomic message")?, OpId(r.u64("op")?));
         match kind {
-            1 => {
-                let (keyspace, key) = (super::read_keyspace(r)?, r.bytes("key")?);
-                Ok(AtomicMessage::Request { op, keyspace, key, phase: Phase::read(r)? })
+            1 | 3 => {
+                let (keyspace, key, phase) = (super::read_keyspace(r)?, r.bytes("key")?, Phase::read(r)?);
+                let versions = if kind == 3 { Some(Digest(r.array("versions")?)) } else { None };
+                Ok(AtomicMessage::Request { op, keyspace, key, phase, versions })
             }
             2 => Ok(AtomicMessage::Vote { op, vote: Vote::read(r)? }),
             _ => Err(Malformed("atomic message")),

@@ -27,7 +27,7 @@ pub struct CountRequest {
     /// worth trying.
     pub may_subtract: bool,
     /// The first and last slots of ascending runs within the range. If there are any, only they are counted,
-    /// and the reply is [`CountReply::Runs`]. Since protocol 9.
+    /// and the reply is [`CountReply::Runs`].
     pub runs: Vec<(Slot, Slot)>,
 }
 

@@ -32,7 +32,7 @@ pub struct LogRequest {
     /// The most entries to look at, whether they are wanted or not.
     pub entries_max: u32,
     /// The [`LogPage::last_entry`] of a consumer's previous page, or [`Position::START`] if it has none. If the log
-    /// never had that entry, the page is a gap. Since protocol 9.
+    /// never had that entry, the page is a gap.
     pub last_seen: Option<Position>,
 }
 

@@ -39,7 +39,7 @@ pub(crate) const BYTES_MAX: usize = 256 << 10;
 /// An anti-entropy message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exchange {
-    /// Compares all keyspaces at once. Requires protocol 4.
+    /// Compares all keyspaces at once.
     All {
         /// The id that the reply echoes.
         op: OpId,
@@ -93,7 +93,7 @@ pub enum Exchange {
         branch: u8,
     },
     /// Like `AskLeaves`, but the leaves are sent only if the branch still differs once the responder has rescanned
-    /// its stale leaves. Requires protocol 7.
+    /// its stale leaves.
     Branch {
         /// The id that the reply echoes.
         op: OpId,
@@ -111,7 +111,7 @@ pub enum Exchange {
         /// The sum of each leaf.
         sums: Sums,
     },
-    /// Asks the responder to split a range into parts, and to add up each. Requires protocol 9.
+    /// Asks the responder to split a range into parts, and to add up each.
     AskParts {
         /// The id that the reply echoes.
         op: OpId,
@@ -159,7 +159,7 @@ pub enum Exchange {
         /// The keys that differ, in storage key order, each with the responder's head. The head is empty if
         /// it lacks the key.
         heads: Vec<(Bytes, Bytes)>,
-        /// Whether the responder could read all its heads in the compared range. Never set before protocol 9.
+        /// Whether the responder could read all its heads in the compared range.
         is_complete: bool,
     },
     /// Requests the states of keys.

@@ -1,6 +1,8 @@
 //! Binary encoding of a client request that is forwarded between nodes, and of its outcome.
 //!
 //! This is not the public protocol, which is gRPC and belongs to the server.
+//!
+//! Some kinds have a short form without their optional fields, which peers may send and this node only decodes.
 
 use super::merge::{put_options, put_report, put_write_merge, read_options, read_report, read_write_merge};
 use super::problem::{put_cause, put_problem, read_cause, read_problem};
@@ -9,28 +11,30 @@ use crate::base::id::{AT_LEAST_MAX, Millis, NodeId};
 use crate::base::key::SortRange;
 use crate::base::record::Durability;
 use crate::base::uptime::Uptime;
-use crate::model::catalog::Protocol;
 use crate::model::request::{
-    ApplyOptions, MergeOptions, OutcomeReply, Piece, QueryAnswer, SCAN_KEYS_MAX, Segment, UnresolvedCause,
-    Watch, WatchReply, WriteEffect, WriteId,
+    ApplyOptions, MergeOptions, OutcomeReply, Piece, QueryAnswer, SCAN_KEYS_MAX, Segment, Session,
+    UnresolvedCause, Watch, WatchReply, WriteEffect, WriteId,
 };
 use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::model::version::context::read_stamp;
 
 const NEVER_FORWARDED: &str = "the node that receives this request serves it";
-/// The levels of protocol 7, which lie beyond every count.
+/// The levels for datacenters, which lie beyond every count.
 const LOCAL_ONE: u64 = 1 << 33;
 const LOCAL_QUORUM: u64 = LOCAL_ONE + 1;
 const EACH_QUORUM: u64 = LOCAL_ONE + 2;
 /// The most siblings in one outcome, over all its keys. A sibling is much larger once decoded, so the size of a
 /// message does not bound memory well enough.
 const SIBLINGS_MAX: usize = 1 << 18;
-/// A flag in the byte of a request's sloppiness. It needs protocol 8.
+/// A flag in the byte of a request's sloppiness.
 const MAY_BE_RETRY: u8 = 0x80;
-/// A flag in the same byte, which says that `store_by_ms` follows the deadline. It needs protocol 9.
+/// A flag in the same byte, which says that `store_by_ms` follows the deadline.
 const HAS_STORE_BY: u8 = 0x40;
-/// Precedes the context of a write with `unless_removed`. No token starts with it, so a node that lacks the condition
-/// decodes the request, and refuses it.
+/// A flag in the same byte, which says that `entry` follows.
+const HAS_ENTRY: u8 = 0x20;
+/// A flag in the same byte, which says that a session precedes the operation.
+const HAS_SESSION: u8 = 0x10;
+/// Precedes the context of a write with `unless_removed`. No token starts with it.
 const UNLESS_REMOVED: u8 = 0x80;
 
 pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
@@ -54,16 +58,25 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
     };
     let may_be_retry = if request.may_be_retry { MAY_BE_RETRY } else { 0 };
     let has_store_by = if request.store_by_ms.is_some() { HAS_STORE_BY } else { 0 };
-    b.put_u8(sloppiness | may_be_retry | has_store_by);
+    let has_session = if request.session.is_some() { HAS_SESSION } else { 0 };
+    let has_entry = if request.entry.is_some() { HAS_ENTRY } else { 0 };
+    b.put_u8(sloppiness | may_be_retry | has_store_by | has_entry | has_session);
+    if let Some(entry) = request.entry {
+        b.put_u64(entry.0);
+    }
     b.varint(request.timeout_ms.map_or(0, |timeout| timeout.saturating_add(1)));
     Uptime::put(request.until, b);
     if let Some(store_by_ms) = request.store_by_ms {
         b.varint(store_by_ms);
     }
     b.varint(request.retry_of_ms_ago.map_or(0, |ago| ago.saturating_add(1)));
+    if let Some(session) = &request.session {
+        put_contexts(b, &session.contexts);
+        b.varint(u64::from(session.primary_copies));
+    }
     match &request.operation {
         Operation::Get { want, at_least } => {
-            b.put_u8(if at_least.is_empty() { 1 } else { 7 });
+            b.put_u8(7);
             b.put_u8(match want {
                 Want::Resolved => 0,
                 Want::Siblings => 1,
@@ -72,13 +85,7 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             put_contexts(b, at_least);
         }
         Operation::Put { value, content_type, basis, request_id, ttl_ms, base, merge } => {
-            let has_options = *merge != MergeOptions::default();
-            b.put_u8(match (has_options, base) {
-                (false, None) => 2,
-                (false, Some(_)) => 11,
-                (true, None) => 13,
-                (true, Some(_)) => 14,
-            });
+            b.put_u8(if base.is_some() { 14 } else { 13 });
             b.bytes(value);
             put_optional(b, content_type.as_ref());
             put_basis(b, basis);
@@ -87,9 +94,7 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             if let Some(base) = base {
                 b.bytes(base);
             }
-            if has_options {
-                put_options(b, *merge);
-            }
+            put_options(b, *merge);
         }
         Operation::Delete { basis, request_id } => {
             b.put_u8(3);
@@ -97,35 +102,21 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             b.put_slice(&request_id.0);
         }
         Operation::Apply { op, context, request_id, options } => {
-            let protocol = options.protocol();
-            b.put_u8(match protocol {
-                Protocol::V9 => 18,
-                Protocol::V8 => 15,
-                _ => 4,
-            });
+            b.put_u8(18);
             b.bytes(op);
             match context {
                 Some(token) if options.unless_removed => put_optional(b, Some(&with_condition(token))),
                 _ => put_optional(b, context.as_ref()),
             }
             b.put_slice(&request_id.0);
-            if protocol >= Protocol::V8 {
-                b.varint(options.ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
-                b.put_u8(u8::from(options.extend_ttl));
-                put_optional(b, options.query.as_ref());
+            b.varint(options.ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
+            b.put_u8(u8::from(options.extend_ttl));
+            put_optional(b, options.query.as_ref());
+            b.put_u8(u8::from(options.require_read_quorum));
+            b.varint(options.observed.len() as u64);
+            for dot in &options.observed {
+                put_dot(b, *dot);
             }
-            if protocol >= Protocol::V9 {
-                b.put_u8(u8::from(options.require_read_quorum));
-                b.varint(options.observed.len() as u64);
-                for dot in &options.observed {
-                    put_dot(b, *dot);
-                }
-            }
-        }
-        Operation::Query { path, at_least } if at_least.len() <= 1 => {
-            b.put_u8(5);
-            b.bytes(path);
-            put_optional(b, at_least.first());
         }
         Operation::Query { path, at_least } => {
             b.put_u8(8);
@@ -197,16 +188,21 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
     };
     let flags = r.u8("sloppiness")?;
     let may_be_retry = flags & MAY_BE_RETRY != 0;
-    let sloppiness = match flags & !(MAY_BE_RETRY | HAS_STORE_BY) {
+    let sloppiness = match flags & !(MAY_BE_RETRY | HAS_STORE_BY | HAS_ENTRY | HAS_SESSION) {
         0 => Sloppiness::Keyspace,
         1 => Sloppiness::Strict,
         2 => Sloppiness::Sloppy,
         _ => return Err(Malformed("sloppiness")),
     };
+    let entry = if flags & HAS_ENTRY == 0 { None } else { Some(NodeId(r.u64("entry")?)) };
     let timeout_ms = r.varint("timeout")?.checked_sub(1);
     let until = Uptime::read(r)?;
     let store_by_ms = if flags & HAS_STORE_BY == 0 { None } else { Some(r.varint("store by")?) };
     let retry_of_ms_ago = r.varint("retry")?.checked_sub(1);
+    let session = match flags & HAS_SESSION {
+        0 => None,
+        _ => Some(Box::new(Session { contexts: read_contexts(r)?, primary_copies: r.varint_u32("copies")? })),
+    };
     let operation = match r.u8("operation")? {
         1 => Operation::Get { want: read_want(r)?, at_least: Vec::new() },
         kind @ (2 | 11 | 13 | 14) => Operation::Put {
@@ -265,9 +261,12 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         sloppiness,
         timeout_ms,
         until,
+        lead_ms: None,
         store_by_ms,
+        entry,
         retry_of_ms_ago,
         may_be_retry,
+        session,
         operation,
     })
 }
@@ -293,13 +292,13 @@ fn read_apply(r: &mut Reader, kind: u8) -> Result<Operation, Malformed> {
     Ok(Operation::Apply { op, context: conditional.or(context), request_id, options })
 }
 
-fn read_apply_options(r: &mut Reader, is_v9: bool) -> Result<ApplyOptions, Malformed> {
+fn read_apply_options(r: &mut Reader, has_read_options: bool) -> Result<ApplyOptions, Malformed> {
     Ok(ApplyOptions {
         ttl_ms: r.varint("ttl")?.checked_sub(1),
         extend_ttl: r.flag("extend ttl")?,
         query: read_optional(r)?,
-        require_read_quorum: is_v9 && r.flag("require read quorum")?,
-        observed: if is_v9 { read_dots(r)? } else { Vec::new() },
+        require_read_quorum: has_read_options && r.flag("require read quorum")?,
+        observed: if has_read_options { read_dots(r)? } else { Vec::new() },
         unless_removed: false,
     })
 }
@@ -325,12 +324,9 @@ fn read_want(r: &mut Reader) -> Result<Want, Malformed> {
     }
 }
 
-/// Encodes a list of contexts. An empty list takes no bytes.
 fn put_contexts(b: &mut BytesMut, contexts: &[Bytes]) {
-    if !contexts.is_empty() {
-        b.varint(contexts.len() as u64);
-        contexts.iter().for_each(|context| b.bytes(context));
-    }
+    b.varint(contexts.len() as u64);
+    contexts.iter().for_each(|context| b.bytes(context));
 }
 
 fn read_contexts(r: &mut Reader) -> Result<Vec<Bytes>, Malformed> {
@@ -414,8 +410,7 @@ pub(super) fn put_acks(b: &mut BytesMut, acks: &Acks) {
     b.put_u8(if fallbacks == 0 { 0 } else { FALLBACKS_NAMED | fallbacks });
 }
 
-/// Marks a byte as a bitmap of the fallback replicas. Older releases send 1 if there are any, without
-/// identifying them.
+/// Marks a byte as a bitmap of the fallback replicas.
 const FALLBACKS_NAMED: u8 = 0x80;
 /// The number of replicas that the bitmap covers.
 const NAMED_MAX: usize = 7;
@@ -425,11 +420,7 @@ pub(super) fn read_acks(r: &mut Reader) -> Result<Acks, Malformed> {
     let replicas: Vec<NodeId> = (0..count).map(|_| r.u64("ack").map(NodeId)).collect::<Result<_, _>>()?;
     let needed = r.varint_u32("needed")?;
     let fallbacks = r.u8("fallback replicas")?;
-    // An older release does not identify them, so assume that it is the last to answer.
-    let is_fallback = |place: usize| match fallbacks & FALLBACKS_NAMED {
-        0 => fallbacks != 0 && place + 1 == count,
-        _ => place < NAMED_MAX && fallbacks & 1 << place != 0,
-    };
+    let is_fallback = |place: usize| place < NAMED_MAX && fallbacks & 1 << place != 0;
     let fallbacks =
         replicas.iter().enumerate().filter(|(place, _)| is_fallback(*place)).map(|(_, node)| *node).collect();
     Ok(Acks { replicas, needed, fallbacks, under_replicated: None })
@@ -480,12 +471,10 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             }
         }
         Outcome::Queried(reply) => {
-            b.put_u8(if reply.expires_at.is_some() { 10 } else { 3 });
+            b.put_u8(10);
             put_presence(b, reply.presence);
             b.bytes(&reply.result);
-            if reply.expires_at.is_some() {
-                put_expiry(b, reply.expires_at);
-            }
+            put_expiry(b, reply.expires_at);
             b.bytes(&reply.context);
             put_resolution(b, &reply.resolution);
             put_acks(b, &reply.acks);
@@ -509,7 +498,7 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             dot.into_iter().for_each(|dot| put_dot(b, dot));
             put_acks(b, acks);
         }
-        // `more` travels in the cursor, which keeps this message readable by earlier releases.
+        // `more` travels in the cursor.
         Outcome::Watched(WatchReply { items, cursor, reset, listing_done, more: _ }) => {
             b.put_u8(7);
             put_items(b, items);
@@ -687,7 +676,7 @@ fn put_resolution(b: &mut BytesMut, resolution: &Resolution) {
             }
         }
         Resolution::Unresolved { cause, reason, plugin, epoch } => {
-            b.put_u8(if *cause == UnresolvedCause::Unspecified { 3 } else { 5 });
+            b.put_u8(5);
             put_cause(b, *cause);
             b.bytes(reason.as_bytes());
             b.put_slice(&plugin.0);
@@ -706,7 +695,7 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
             report: if kind == 4 { Some(Box::new(read_report(r)?)) } else { None },
         },
         kind @ (3 | 5) => Resolution::Unresolved {
-            cause: if kind == 5 { read_cause(r)? } else { UnresolvedCause::Unspecified },
+            cause: if kind == 5 { read_cause(r)? } else { UnresolvedCause::Failed },
             reason: r.string("reason")?,
             plugin: PluginHash(r.array("plugin")?),
             epoch: r.varint("epoch")?,
@@ -725,6 +714,16 @@ mod tests {
         let mut encoded = BytesMut::new();
         put_items(&mut encoded, items);
         read_items(&mut Reader::new(encoded.freeze())).map(|items| items.len())
+    }
+
+    #[test]
+    fn a_request_keeps_its_session() {
+        let get = Operation::Get { want: Want::Resolved, at_least: vec!["named".into()] };
+        let session = Some(Box::new(Session { contexts: vec!["a".into(), "b".into()], primary_copies: 2 }));
+        let request = Request { session, ..Request::strict("k".into(), "key".into(), Level::One, get) };
+        let mut encoded = BytesMut::new();
+        put_request(&mut encoded, &request);
+        assert_eq!(read_request(&mut Reader::new(encoded.freeze())), Ok(request));
     }
 
     #[test]
@@ -751,7 +750,6 @@ mod tests {
         assert_eq!(read_basis(&mut Reader::new(encoded.split().freeze())), Ok(basis));
 
         let options = ApplyOptions { unless_removed: true, ..ApplyOptions::default() };
-        assert_eq!(options.protocol(), Protocol::OLDEST);
         let operation = Operation::Apply { op: "+1".into(), context: Some(token), request_id, options };
         let request = Request::strict("k".into(), "key".into(), Level::One, operation);
         put_request(&mut encoded, &request);
@@ -759,17 +757,58 @@ mod tests {
     }
 
     #[test]
-    fn causes_travel_only_in_protocol_9() {
-        for (problem, released_tag) in
-            [(Problem::plugin_timed_out(), 11), (Problem::forgotten(Acks::default()), 2)]
-        {
-            let (mut outcome, mut encoded) = (Outcome::Failed(problem), BytesMut::new());
+    fn problems_keep_their_causes() {
+        for problem in [Problem::plugin_timed_out(), Problem::forgotten(Acks::default())] {
+            let (outcome, mut encoded) = (Outcome::Failed(problem), BytesMut::new());
             put_outcome(&mut encoded, &outcome);
-            assert_eq!(read_outcome(&mut Reader::new(encoded.split().freeze())), Ok(outcome.clone()));
-            outcome.downgrade_to_v8();
-            put_outcome(&mut encoded, &outcome);
-            assert_eq!(encoded[1], released_tag);
+            assert_eq!(read_outcome(&mut Reader::new(encoded.freeze())), Ok(outcome));
         }
+    }
+
+    #[test]
+    fn short_forms_of_requests_are_decoded() {
+        let request_id = RequestId([1; 16]);
+        let put = |base| Operation::Put {
+            value: "v".into(),
+            content_type: None,
+            basis: Basis::Blind,
+            request_id,
+            ttl_ms: None,
+            base,
+            merge: MergeOptions::default(),
+        };
+        let apply = |options| Operation::Apply { op: "o".into(), context: None, request_id, options };
+        let with_id = |before: &[u8], after: &[u8]| [before, &request_id.0, after].concat();
+        let forms = [
+            (vec![1, 0], Operation::Get { want: Want::Resolved, at_least: Vec::new() }),
+            (vec![5, 1, b'p', 1, 1, b'c'], Operation::Query { path: "p".into(), at_least: vec!["c".into()] }),
+            (with_id(&[2, 1, b'v', 0, 1], &[0]), put(None)),
+            (with_id(&[11, 1, b'v', 0, 1], &[0, 1, b'b']), put(Some("b".into()))),
+            (with_id(&[4, 1, b'o', 0], &[]), apply(ApplyOptions::default())),
+            (
+                with_id(&[15, 1, b'o', 0], &[8, 0, 0]),
+                apply(ApplyOptions { ttl_ms: Some(7), ..ApplyOptions::default() }),
+            ),
+        ];
+        for (form, operation) in forms {
+            // An empty keyspace and key, and no level, flags, timeout, deadline or retry.
+            let mut reader = Reader::new([&[0; 7], &form[..]].concat().into());
+            assert_eq!(read_request(&mut reader).map(|request| request.operation), Ok(operation));
+            assert_eq!(reader.remaining(), 0);
+        }
+    }
+
+    #[test]
+    fn short_forms_of_outcomes_are_decoded() {
+        let decode = |form: &'static [u8]| read_outcome(&mut Reader::new(form.into()));
+        let unacknowledged = Problem::unacknowledged(None, Acks::default());
+        assert_eq!(decode(&[4, 2, 0, 0, 0, 0]), Ok(Outcome::Failed(unacknowledged)));
+        assert_eq!(decode(&[4, 11, 1, b'r']), Ok(Outcome::Failed(Problem::plugin_failed("r"))));
+        let queried = decode(&[3, 1, 1, b'r', 0, 0, 0, 0, 0]);
+        assert!(
+            matches!(&queried, Ok(Outcome::Queried(QueryReply { result, expires_at: None, .. })) if result == "r"),
+            "{queried:?}"
+        );
     }
 
     #[test]

@@ -78,7 +78,7 @@ pub enum Gossip {
     },
     /// Tells the receiver that another live process uses its name.
     InUse(Rival),
-    /// Tells a restarted member that the sender's process was linked to its previous boot. Since protocol 9.
+    /// Tells a restarted member that the sender's process was linked to its previous boot.
     Witnessed {
         /// The receiver's current boot id.
         boot_id: u64,

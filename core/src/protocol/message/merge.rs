@@ -1,4 +1,4 @@
-//! Binary encoding of the options and reports of merges, which exist since protocol 8.
+//! Binary encoding of the options and reports of merges.
 
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::plugin::{MergeReport, PatchFormat, REPORT_PATHS_MAX};
@@ -9,6 +9,7 @@ pub(super) fn put_options(b: &mut BytesMut, options: MergeOptions) {
     let kind = match (options.patch, options.update) {
         (None, None) => 0,
         (Some(PatchFormat::MergePatch), _) => 1,
+        (Some(PatchFormat::JsonPatch), _) if options.has_test => 5,
         (Some(PatchFormat::JsonPatch), _) => 2,
         (None, Some(UpdateRun::First)) => 3,
         (None, Some(UpdateRun::Rerun)) => 4,
@@ -18,15 +19,16 @@ pub(super) fn put_options(b: &mut BytesMut, options: MergeOptions) {
 
 pub(super) fn read_options(r: &mut Reader) -> Result<MergeOptions, Malformed> {
     let (can_send_base, refuse_overlap) = (r.flag("merge options")?, r.flag("merge options")?);
-    let (patch, update) = match r.u8("kind of put")? {
+    let kind = r.u8("kind of put")?;
+    let (patch, update) = match kind {
         0 => (None, None),
         1 => (Some(PatchFormat::MergePatch), None),
-        2 => (Some(PatchFormat::JsonPatch), None),
+        2 | 5 => (Some(PatchFormat::JsonPatch), None),
         3 => (None, Some(UpdateRun::First)),
         4 => (None, Some(UpdateRun::Rerun)),
         _ => return Err(Malformed("kind of put")),
     };
-    Ok(MergeOptions { can_send_base, refuse_overlap, patch, update })
+    Ok(MergeOptions { can_send_base, refuse_overlap, patch, has_test: kind == 5, update })
 }
 
 pub(crate) fn put_report(b: &mut BytesMut, report: &MergeReport) {

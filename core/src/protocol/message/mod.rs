@@ -533,7 +533,7 @@ impl Message {
     }
 
     /// Returns the plan version of a message that encodes it at the end. It is only encoded once the members
-    /// have changed, so older releases never see it.
+    /// have changed.
     fn trailing_plan(&self) -> Option<PlanVersion> {
         match self {
             Message::Replicated { plan, .. }

@@ -22,7 +22,7 @@ pub enum Pages {
         bytes_max: u32,
         /// Whether to include values.
         with_values: bool,
-        /// Whether the replica may skip the slots in which it has no conflicts. Since protocol 6.
+        /// Whether the replica may skip the slots in which it has no conflicts.
         only_conflicts: bool,
     },
     /// A page of records.
@@ -41,7 +41,7 @@ pub enum Pages {
         /// The id of the request.
         op: OpId,
     },
-    /// Asks how far a range has only deleted and expired keys. Since protocol 9.
+    /// Asks how far a range has only deleted and expired keys.
     Skip {
         /// The id that the reply echoes.
         op: OpId,
@@ -61,7 +61,7 @@ pub enum Pages {
         /// As in [`Pages::Reply`].
         in_full: bool,
     },
-    /// Requests a node's next records, in whichever slots it holds them. Since protocol 9.
+    /// Requests a node's next records, in whichever slots it holds them.
     ReadAhead(AheadRequest),
     /// The reply to [`Pages::ReadAhead`]. A node that cannot answer for all of its slots sends none.
     Ahead(AheadReply),

@@ -44,10 +44,8 @@ fn read_name(r: &mut Reader) -> Result<&'static str, Malformed> {
     Ok(NAMES.iter().find(|known| **known == name).copied().unwrap_or("request"))
 }
 
-/// Encodes a cause. An unspecified one takes no bytes, because it has a tag of its own.
 pub(super) fn put_cause(b: &mut BytesMut, cause: UnresolvedCause) {
     match cause {
-        UnresolvedCause::Unspecified => {}
         UnresolvedCause::Failed => b.put_u8(1),
         UnresolvedCause::TimedOut => b.put_u8(2),
         UnresolvedCause::Pending => b.put_u8(3),
@@ -78,15 +76,13 @@ pub(super) fn put_problem(b: &mut BytesMut, problem: &Problem) {
             put_acks(b, acks);
         }
         Problem::Uncertain { cause: UncertainCause::Unacknowledged, dot, context, acks } => {
-            b.put_u8(if context.is_empty() { 2 } else { 26 });
+            b.put_u8(26);
             b.put_u8(u8::from(dot.is_some()));
             if let Some(dot) = dot {
                 put_dot(b, *dot);
             }
             put_acks(b, acks);
-            if !context.is_empty() {
-                b.bytes(context);
-            }
+            b.bytes(context);
         }
         Problem::SiblingLimit { siblings, limit, size_bytes, limit_bytes, context } => {
             b.put_u8(3);
@@ -152,7 +148,7 @@ pub(super) fn put_problem(b: &mut BytesMut, problem: &Problem) {
             b.bytes(reason.as_bytes());
         }
         Problem::Unresolved { cause, reason } => {
-            b.put_u8(if *cause == UnresolvedCause::Unspecified { 11 } else { 31 });
+            b.put_u8(31);
             put_cause(b, *cause);
             b.bytes(reason.as_bytes());
         }
@@ -232,7 +228,7 @@ pub(super) fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
         8 => Problem::UnknownKeyspace { keyspace: r.string("keyspace")? },
         9 => Problem::Overloaded { retry_after_ms: r.varint_u32("retry")? },
         10 => Problem::InvalidArgument { field: read_name(r)?, reason: r.string("reason")? },
-        11 => Problem::Unresolved { cause: UnresolvedCause::Unspecified, reason: r.string("reason")? },
+        11 => Problem::plugin_failed(r.string("reason")?),
         31 => Problem::Unresolved { cause: read_cause(r)?, reason: r.string("reason")? },
         12 => Problem::ClockSkew { node: r.string("node")?, ahead_ms: r.u64("ahead")?.cast_signed() },
         13 => Problem::Storage { reason: r.string("reason")? },

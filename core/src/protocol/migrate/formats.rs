@@ -6,11 +6,12 @@
 use super::old_records;
 use crate::base::id::DiskId;
 use crate::base::record::Record;
+use crate::base::ring::TokenFunction;
 use crate::base::wire::Malformed;
 use crate::model::boot;
 use crate::model::boot_info::MemberRecord;
-use crate::model::catalog::Catalog;
-use crate::model::layout::Ledger;
+use crate::model::config::Member;
+use crate::model::layout::{Layout, Ledger};
 use crate::model::storage_key;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -59,10 +60,22 @@ pub fn check_formats(records: &BTreeMap<Bytes, Record>) -> Result<(), UnknownFor
     Ok(())
 }
 
+/// Returns the layout of a cluster that cannot roll to this release, because it is not finalized for a protocol that
+/// this release speaks. `records` have passed [`check_formats`], and `members` are the configured ones.
+pub fn unfinalized_layout(records: &BTreeMap<Bytes, Record>, members: &[Member]) -> Option<Layout> {
+    let metadata = records.get(&storage_key::metadata())?;
+    if old_records::is_old(metadata) {
+        return Some(Layout::first(members, TokenFunction::EqualParts));
+    }
+    let journal = records.get(&storage_key::journal())?;
+    let ledger =
+        Ledger::open(Some(metadata.body.clone()), Some(journal.body.clone()), members, DiskId(0)).ok()?;
+    ledger.metadata().is_unfinalized().then(|| ledger.metadata().layout.clone())
+}
+
 fn check_catalog(record: &Record) -> Result<(), Malformed> {
     match record.body.first() {
         Some(&old_records::FORMAT) => old_records::catalog(record.body.clone()).map(drop),
-        Some(3 | 4) => Catalog::decode_legacy(record.body.clone()).map(drop),
         _ => super::inherited(record.clone()).map(drop),
     }
 }

@@ -5,13 +5,14 @@ use crate::base::wire::Writer;
 use crate::cluster::membership::RejoinReason;
 use crate::model::boot::Identity;
 use crate::model::boot_info::MemberRecord;
-use crate::model::catalog::{Policy, Settings};
+use crate::model::catalog::{KeyspaceEntry, Policy, Settings};
 use crate::model::version::{DotSet, KeyState, ValidationStatus, codec, context};
 use crate::protocol::admin::AdminRequest;
 use crate::scenario::Cluster;
 use bytes::BufMut;
+use std::collections::BTreeMap;
 
-/// A legacy keyspace: its name, its sibling limit, and the time of its revision.
+/// A keyspace of format 1: its name, its sibling limit, and the time of its revision.
 type OldKeyspace = (&'static str, u64, u64);
 
 fn old_catalog(keyspaces: &[OldKeyspace]) -> Record {
@@ -28,8 +29,10 @@ fn old_catalog(keyspaces: &[OldKeyspace]) -> Record {
     Record { head: Bytes::new(), body: b.freeze() }
 }
 
-fn old_members(current: &Record, forgotten: Option<(NodeId, DiskId)>) -> Record {
-    let members = MemberRecord::decode(current.body.clone()).expect("a record of this release").members;
+fn old_members(disk: &BTreeMap<Bytes, Record>, forgotten: Option<(NodeId, DiskId)>) -> Record {
+    let records = disk.iter().filter(|(key, _)| storage_key::member_of(key).is_some());
+    let members: BTreeMap<_, _> =
+        records.flat_map(|(_, record)| MemberRecord::decode(record.body.clone()).unwrap().members).collect();
     let mut b = BytesMut::from(&[1, members.len() as u8][..]);
     for member in members.values() {
         member.entry.put(&mut b);
@@ -51,13 +54,14 @@ fn migrated(catalogs: [&[OldKeyspace]; 3], forget: bool) -> Cluster {
     let (members, forgotten) = (cluster.members_mut().to_vec(), (cluster.id(2), identity(&cluster, 2).disk));
     (0..3).for_each(|node| cluster.crash(node, true));
     for (node, keyspaces) in catalogs.into_iter().enumerate() {
-        let remembered = &cluster.disks[node][&storage_key::members()];
         let stored = Stored {
             identity: Some(Record { head: vec![OLD_IDENTITY_FORMAT].into(), body: Bytes::new() }),
             catalog: (!keyspaces.is_empty()).then(|| old_catalog(keyspaces)),
             catalog_is_damaged: false,
-            members: Some(old_members(remembered, Some(forgotten).filter(|_| forget && node != 2))),
+            members: Some(old_members(&cluster.disks[node], (forget && node != 2).then_some(forgotten))),
         };
+        let (from, to) = storage_key::members_all();
+        cluster.disks[node].retain(|key, _| !(&from..&to).contains(&key));
         let migration = Migration::of(stored).expect("old records").expect("a migration");
         assert!(migration.fits(cluster.id(node), &members));
         for op in migration.finish(&members, identity(&cluster, node).disk, Vec::new()) {
@@ -84,14 +88,19 @@ fn agreed(cluster: &mut Cluster) -> Vec<(String, u32)> {
         assert!(cluster.nodes[node].metadata_log().forked.is_empty());
     }
     assert!(cluster.empty.is_empty(), "a disk was set aside");
-    assert!(cluster.nodes[0].metadata().catalog.cluster_settings.is_none(), "old contexts must stay valid");
-    let keyspaces = cluster.nodes[0].metadata().catalog.keyspaces.values();
+    let catalog = &cluster.nodes[0].metadata().catalog;
+    let context_keys = &catalog.cluster_settings.as_ref().expect("it is finalized").context_keys;
+    assert!(context_keys.iter().any(|key| key.id == 0), "old contexts must stay valid");
+    let keyspaces = catalog.keyspaces.values().filter(|entry| entry.is_visible());
+    assert!(
+        keyspaces.clone().all(|entry| catalog.keyspaces.contains_key(&KeyspaceEntry::log_name(&entry.name)))
+    );
     keyspaces.map(|entry| (entry.name.clone(), entry.settings.siblings_max)).collect()
 }
 
 #[test]
 fn unequal_catalogs_are_joined_in_whatever_order_the_nodes_start() {
-    // The legacy release allowed a name that begins with a hyphen.
+    // Format 1 allows a name that begins with a hyphen.
     let catalogs: [&[OldKeyspace]; 3] =
         [&[("both", 5, 10), ("-left", 6, 11)], &[("both", 7, 12), ("right", 8, 9)], &[]];
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
@@ -108,13 +117,37 @@ fn unequal_catalogs_are_joined_in_whatever_order_the_nodes_start() {
 }
 
 #[test]
+fn a_majority_migrates_and_the_later_entries_of_the_last_node_still_win() {
+    let mut cluster = migrated([&[("k", 5, 10)], &[], &[("k", 7, 12), ("late", 6, 1)]], false);
+    (0..2).for_each(|node| boot(&mut cluster, node));
+    cluster.run_for(30_000);
+    let catalog = &cluster.nodes[1].metadata().catalog;
+    assert!(
+        catalog.finalized().is_some() && catalog.keyspaces["k"].settings.siblings_max == 5,
+        "{catalog:?}"
+    );
+    boot(&mut cluster, 2);
+    assert_eq!(agreed(&mut cluster), [("k".into(), 7), ("late".into(), 6)]);
+}
+
+#[test]
+fn an_empty_disk_does_not_vote_on_the_first_decree() {
+    let catalog: &[OldKeyspace] = &[("k", 5, 10)];
+    let mut cluster = migrated([catalog; 3], false);
+    cluster.disks[1].clear();
+    (0..2).for_each(|node| boot(&mut cluster, node));
+    cluster.run_for(30_000);
+    assert_eq!(cluster.nodes[0].metadata().head.version, FIRST_VERSION);
+    boot(&mut cluster, 2);
+    assert_eq!(agreed(&mut cluster), [("k".into(), 5)]);
+}
+
+#[test]
 fn a_node_that_proposes_late_adds_its_entries_and_undoes_no_change() {
     let mut cluster = migrated([&[], &[], &[("k", 5, u64::MAX >> 1), ("late", 6, 1)]], false);
-    // Node 2 votes, and learns decrees, but does not get to propose.
     (0..2).for_each(|node| boot(&mut cluster, node));
-    cluster.boot(2);
     let settings = Settings { siblings_max: 9, ..Settings::new(Policy::Siblings) };
-    cluster.run_for(500);
+    cluster.run_for(10_000);
     cluster.admin_request(
         0,
         AdminRequest::CreateKeyspace { name: "k".into(), settings, allow_unlawful_plugin: false },

@@ -1,10 +1,10 @@
-//! Converts the records of the legacy release (version 0.1.0), and recognizes formats that this release does
+//! Converts the records of format 1 (release 0.1.0), and recognizes formats that this release does
 //! not know.
 //!
-//! | Record | Legacy format | Migration |
+//! | Record | Format | Migration |
 //! |---|---|---|
 //! | catalog | 1 | Becomes the first [`Metadata`]. A copy stays until the cluster has agreed on its entries. |
-//! | built-in plugins | not stored | Those that keyspaces use are stored as pushed plugins, because only they can read their states. |
+//! | built-in plugins | not stored | Those that keyspaces use are stored as pushed plugins, so that they merge as before. |
 //! | members | 1 | Rewritten. Forgotten disks move to the layout. |
 //! | leaves | 1 | Marked stale in lattice keyspaces, where a key's digest covers more fields. |
 //! | identity, keys, hints, modules, contexts | | Read as they are. |
@@ -16,7 +16,7 @@
 mod formats;
 mod old_records;
 
-pub use formats::{UnknownFormat, check_formats, checked_keys};
+pub use formats::{UnknownFormat, check_formats, checked_keys, unfinalized_layout};
 
 use crate::base::id::{DiskId, KeyspaceId, NodeId};
 use crate::base::record::{Record, WriteOp};
@@ -32,7 +32,7 @@ use bytes::{Bytes, BytesMut};
 use old_records::OldMembers;
 use std::collections::BTreeSet;
 
-/// The format of the identity record in the legacy release.
+/// The format of the identity record that goes with a catalog of format 1.
 const OLD_IDENTITY_FORMAT: u8 = 3;
 /// Higher than the version that an empty disk derives, so that an empty disk adopts the migrated metadata.
 const FIRST_VERSION: u64 = 2;
@@ -82,7 +82,7 @@ impl Migration {
 
     /// Returns whether every peer that the disk has stored is one of `members`, and none is `this` node.
     ///
-    /// The legacy release stored neither the disk's owner nor the members, so the configuration at this start
+    /// Format 1 stores neither the disk's owner nor the members, so the configuration at this start
     /// decides both permanently.
     pub fn fits(&self, this: NodeId, members: &[Member]) -> bool {
         let mut peers = self.members.iter().flat_map(|old| old.remembered.members.keys());
@@ -97,7 +97,7 @@ impl Migration {
         (!self.without_lattices.contains(&keyspace)).then(|| WriteOp::Put { key, record: stale.record() })
     }
 
-    /// Returns the batch that completes the migration. `built_in` holds the plugins of the legacy release,
+    /// Returns the batch that completes the migration. `built_in` holds the plugins of release 0.1.0,
     /// each with its module.
     pub fn finish(
         self,

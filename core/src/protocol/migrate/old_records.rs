@@ -1,4 +1,4 @@
-//! Decoders for the catalog and the members record of the legacy release. Both have format 1.
+//! Decoders for the catalog and the members record of format 1.
 
 use crate::base::id::{DiskId, NodeId, PluginHash};
 use crate::base::record::{Durability, Record};
@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 
 pub(super) const FORMAT: u8 = 1;
 
-/// What a legacy node knew of the other members.
+/// What a members record of format 1 holds.
 pub(super) struct OldMembers {
     pub(super) remembered: MemberRecord,
     /// Disks that were away for too long and may not come back.
     pub(super) forgotten: BTreeMap<NodeId, DiskId>,
 }
 
-/// Returns whether a catalog or members record has the legacy format.
+/// Returns whether a catalog or members record has format 1.
 pub(super) fn is_old(record: &Record) -> bool {
     record.body.first() == Some(&FORMAT)
 }
@@ -70,7 +70,7 @@ pub(super) fn catalog(body: Bytes) -> Result<Catalog, Malformed> {
     Ok(catalog)
 }
 
-/// Decodes a legacy revision. Its counter is 0, which no metadata version has.
+/// Decodes a revision of format 1. Its counter is 0, which no metadata version has.
 fn revision(r: &mut Reader) -> Result<Revision, Malformed> {
     Ok(Revision { counter: 0, stamp: read_stamp(r)?, node: NodeId(r.u64("revision")?) })
 }
@@ -97,7 +97,7 @@ fn settings(r: &mut Reader) -> Result<Settings, Malformed> {
     settings.delete_semantics = choice(r, "delete semantics", &[UpdateWins, DeleteWins, PluginDecides])?;
     settings.durability =
         choice(r, "durability", &[Durability::Sync, Durability::Interval, Durability::None])?;
-    // The legacy release had no upper limit. Capping the delay changes only when a resolution is stored, not
+    // Format 1 has no upper limit. Capping the delay changes only when a resolution is stored, not
     // what a read returns.
     let delay_ms = r.varint("write-back delay")?.checked_sub(1);
     settings.write_back_delay_ms = delay_ms.map(|ms| ms.min(u64::from(WRITE_BACK_DELAY_MS_MAX)) as u32);

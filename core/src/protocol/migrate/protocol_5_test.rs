@@ -42,7 +42,7 @@ fn a_record_has_its_ancestors_and_its_base() {
     });
     let base = Base::Value { value: expected[2].into(), content_type: None };
     let settings = Settings::new(Policy::Siblings);
-    assert_eq!(bases(&settings, &siblings, &shown.collect::<Vec<_>>(), None), [base]);
+    assert_eq!(bases(&settings, &siblings, &shown.collect::<Vec<_>>()), [base]);
     assert_eq!(codec::record(&state()), Record { head: fixture("head"), body: fixture("body") });
 }
 
@@ -59,7 +59,10 @@ fn a_token_has_its_lineage_and_the_hash_of_its_value() {
 #[test]
 fn a_catalog_has_its_ancestors_and_law_checks() {
     let catalog = Catalog::read(&mut Reader::new(fixture("catalog"))).unwrap();
-    assert_eq!((catalog.protocol(), catalog.keyspaces["k"].settings.ancestors), (Protocol::V5, 8));
+    assert_eq!(
+        (catalog.cluster_settings.as_ref().unwrap().protocol, catalog.keyspaces["k"].settings.ancestors),
+        (Protocol(5), 8)
+    );
     let plugin = catalog.plugins.values().next().unwrap();
     let check = LawCheck { outcome: LawOutcome::Failed, report: "L3 is broken".into() };
     assert_eq!((plugin.world, &plugin.law_check), (World::ThreeWay, &Some(check)));

@@ -65,6 +65,7 @@ fn a_log_entry_has_its_inputs_bases_and_answer() {
     ];
     let entry = LogEntry {
         conflict: Conflict {
+            created: Default::default(),
             key: "key".into(),
             inputs,
             delete_semantics: DeleteSemantics::PluginDecides,

@@ -2,7 +2,7 @@
 
 use super::waiting::{Condition, Intent, Waiting, Write};
 use crate::base::id::Millis;
-use crate::base::mutant::{MutantSource, mutant};
+use crate::base::mutant::mutant;
 use crate::cluster::view::{self, View};
 use crate::model::request::{
     Acks, GetReply, Outcome, OutcomeReply, Problem, Want, WriteEffect, WriteId, WriteReply,
@@ -41,7 +41,7 @@ impl Write {
                 Verdict::IdReused
             };
         }
-        if self.may_be_forgotten(ctx, state, wall) && !mutant!(ctx, ForgottenIsChanged) {
+        if self.may_be_forgotten(ctx, state, wall) {
             return Verdict::Unknown;
         }
         if self.condition.holds(state) { Verdict::Applies } else { Verdict::Changed }
@@ -76,11 +76,12 @@ impl Write {
             receipt: None,
             // A lease runs from here, so its holder may count it from when it sent the request.
             expires_at: self.ttl_ms.map(|ttl_ms| wall.after(ttl_ms)),
+            created: Millis(0),
             ancestry: None,
         };
         let creates = state.value().is_none() && self.content != Content::Tombstone;
         state.register = Register::of(ballot.dot(), version);
-        let past = PastWrite { revision: ballot, at: wall, request: self.mark };
+        let past = PastWrite { revision: ballot, at: wall, logical: 0, request: self.mark };
         state.history.push(past, ctx.config.atomic_retry_window_ms);
         if creates {
             state.history.creation = state.history.writes.last().copied();
@@ -104,7 +105,7 @@ impl Chosen<'_> {
         waiting: &Waiting,
     ) -> Option<Outcome> {
         let write = match &waiting.intent {
-            Intent::Get(want) => return Some(Outcome::Got(self.get(ctx, cluster_view, *want))),
+            Intent::Get(want) => return Some(Outcome::Got(self.get(cluster_view, *want))),
             Intent::LookUp(write) => {
                 return Some(Outcome::LookedUp(OutcomeReply {
                     effect: self.effect(*write),
@@ -147,11 +148,11 @@ impl Chosen<'_> {
         })
     }
 
-    fn get(&self, ctx: &StepContext, cluster_view: &ClusterView, want: Want) -> GetReply {
+    fn get(&self, cluster_view: &ClusterView, want: Want) -> GetReply {
         let View { presence, siblings, resolution } = match want {
             Want::Resolved | Want::Siblings => view::of_register(&self.state.register),
             Want::State => {
-                let state = KeyState::Atomic(self.state.clone()).for_backup(ctx.active_mutant());
+                let state = KeyState::Atomic(self.state.clone()).for_backup();
                 // A value lasts until a round has chosen its expiry, whatever this node's clock says.
                 view::of_state(&state, Millis(0))
             }

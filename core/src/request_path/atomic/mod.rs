@@ -1,4 +1,5 @@
-//! The proposer of atomic keys, which makes their gets and writes linearizable with CASPaxos (R24).
+//! The proposer, which makes the requests for atomic keys (R24) and the checked writes of other keys (R26) linearizable
+//! with CASPaxos.
 //!
 //! ```text
 //!   request ─▶ the key's queue ─▶ load the own copy ─▶ would anything change? ── no ─▶ Read ─▶ replies
@@ -9,12 +10,16 @@
 //!                                                         Accept ─▶ replies
 //! ```
 //!
-//! A key has one round at a time on each node. A round serves at most one write, and all gets and failed conditions
-//! that were waiting when it began. This file keeps the queues. `waiting` validates a request, `round` runs the phases, `tally` counts the votes, and
-//! `evaluate` says what a request does to a state. The acceptor is in `replica`. See `docs/decisions/atomic.md`.
+//! A key has one round at a time on each node. This file keeps the queues, `round` runs the phases, and `tally` counts
+//! the votes. The acceptor is in `replica`.
+//!
+//! The round of an atomic key serves at most one write, and all gets and failed conditions that were waiting when it
+//! began: `waiting` validates a request, and `evaluate` says what it does to a state. `checked` has what differs for
+//! checked writes. See `docs/decisions/atomic.md` and `docs/decisions/checked-writes.md`.
 
 #[cfg(test)]
 mod atomic_test;
+mod checked;
 mod evaluate;
 mod round;
 #[cfg(test)]
@@ -23,9 +28,11 @@ mod tally;
 mod waiting;
 
 use crate::base::id::{Millis, OpId};
+use crate::base::record::Record;
 use crate::model::request::{Outcome, Problem, Request};
 use crate::model::target::Target;
-use crate::request_path::admitted::Admitted;
+use crate::model::version::{Ballot, KeyState};
+use crate::request_path::admitted::{Admitted, Evaluation};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{Actions, StepContext, Timer};
@@ -47,6 +54,14 @@ pub(crate) enum Action {
     Answer(Origin, Outcome),
     /// Route a request again, to the key's first primary.
     Route { origin: Origin, request: Request, deadline: Millis },
+    /// Apply checked writes to a state, and call [`Proposer::evaluated`].
+    Evaluate(Box<Evaluation>),
+    /// Store and replicate a chosen proposal, and end these checked writes as they were evaluated.
+    Commit { target: Target, proposal: Box<(KeyState, Record)>, writes: Vec<OpId> },
+    /// Tell these checked writes that a majority has the state on which they failed.
+    Confirm(Vec<OpId>),
+    /// End a checked write that no round has decided.
+    Refuse(OpId, Problem),
 }
 
 /// The requests for one key that no attempt has taken yet.
@@ -56,11 +71,14 @@ struct Queue {
     shortfall: Option<Problem>,
 }
 
-/// The requests for atomic keys that this node coordinates, and their rounds.
+/// The requests that this node proposes, and their rounds.
 #[derive(Default)]
 pub(crate) struct Proposer {
-    /// The unanswered requests. A queue or round may still name one that has timed out.
+    /// The unanswered requests for atomic keys. A queue or round may still name one that has timed out.
     requests: BTreeMap<OpId, Box<Waiting>>,
+    checked: BTreeMap<OpId, checked::Undecided>,
+    /// By storage key, the last ballot in which this node had checked writes chosen. It owns the rest of that run.
+    runs: BTreeMap<Bytes, Ballot>,
     /// By storage key. A key has a queue exactly while it has a round.
     queues: BTreeMap<Bytes, Queue>,
     /// The rounds, by the id of their current phase.
@@ -82,39 +100,61 @@ impl Proposer {
         has_other_proposer: bool,
     ) {
         let Admitted { origin, deadline, ref target, .. } = admitted;
-        let queue = self.queues.get_mut(&target.storage_key);
-        let checked = match &queue {
-            Some(queue) if queue.ops.len() >= QUEUE_MAX => {
-                Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS })
-            }
-            _ => Waiting::new(ctx, cluster_view, &admitted, request, has_other_proposer),
-        };
-        let waiting = match checked {
+        let has_room = self.check_room(target);
+        let waiting = match has_room
+            .and_then(|()| Waiting::new(ctx, cluster_view, &admitted, request, has_other_proposer))
+        {
             Ok(waiting) => waiting,
             Err(problem) => return self.actions.push(Action::Answer(origin, Outcome::Failed(problem))),
         };
         let op = ctx.op();
         ctx.set_timer(deadline, Timer::AtomicRequest(op));
         self.requests.insert(op, Box::new(waiting));
-        match queue {
-            Some(queue) => queue.ops.push_back(op),
+        self.enqueue(ctx, cluster_view, Round::new(admitted.target), Some(op));
+    }
+
+    fn check_room(&self, target: &Target) -> Result<(), Problem> {
+        let is_full = self.queues.get(&target.storage_key).is_some_and(|queue| queue.ops.len() >= QUEUE_MAX);
+        if is_full { Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }) } else { Ok(()) }
+    }
+
+    /// Adds a request to its key's queue, and starts `round` unless the key has one.
+    fn enqueue(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        round: Box<Round>,
+        op: Option<OpId>,
+    ) {
+        match self.queues.get_mut(&round.target.storage_key) {
+            Some(queue) => queue.ops.extend(op),
             None => {
-                self.queues
-                    .insert(target.storage_key.clone(), Queue { ops: VecDeque::from([op]), shortfall: None });
-                self.start(ctx, cluster_view, Round::new(admitted.target));
+                let queue = Queue { ops: VecDeque::from_iter(op), shortfall: None };
+                self.queues.insert(round.target.storage_key.clone(), queue);
+                self.start(ctx, cluster_view, round);
             }
         }
     }
 
+    fn is_waiting(&self, op: OpId) -> bool {
+        self.requests.contains_key(&op) || self.checked.contains_key(&op)
+    }
+
     /// Handles the deadline of a request.
     pub(crate) fn timed_out(&mut self, ctx: &mut StepContext, op: OpId) {
-        let Some(waiting) = self.requests.get(&op) else { return };
-        let shortfall = self.queues.get(&waiting.storage_key).and_then(|queue| queue.shortfall.clone());
+        let of_atomic = self.requests.get(&op).map(|waiting| &waiting.storage_key);
+        let Some(storage_key) = of_atomic.or(self.checked.get(&op).map(|write| &write.storage_key)) else {
+            return;
+        };
+        let shortfall = self.queues.get(storage_key).and_then(|queue| queue.shortfall.clone());
         self.fail(ctx, op, shortfall.unwrap_or(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }));
     }
 
     /// Ends a request with `problem`, or as uncertain if a replica may have accepted its write.
     fn fail(&mut self, ctx: &mut StepContext, op: OpId, problem: Problem) {
+        if self.remove_checked(ctx, op) {
+            return self.actions.push(Action::Refuse(op, problem));
+        }
         let Some(waiting) = self.remove(ctx, op) else { return };
         let problem = if waiting.was_proposed() { waiting.uncertain(ctx) } else { problem };
         self.actions.push(Action::Answer(waiting.origin, Outcome::Failed(problem)));
@@ -150,7 +190,7 @@ impl Proposer {
     /// Takes the unanswered requests from a key's queue.
     fn take_queue(&mut self, target: &Target) -> Vec<OpId> {
         let mut ops = Vec::from(std::mem::take(&mut self.queue(target).ops));
-        ops.retain(|op| self.requests.contains_key(op));
+        ops.retain(|op| self.is_waiting(*op));
         ops
     }
 

@@ -1,15 +1,15 @@
 //! Runs the phases of a key's round, and starts it again when it is outbid or its plan changes.
 
+use super::checked::Attempt;
 use super::evaluate::{Chosen, Verdict};
 use super::tally::{Majority, Tally};
 use super::waiting::Intent;
 use super::{Action, Proposer};
 use crate::base::id::{Millis, NodeId, OpId};
-use crate::base::mutant::mutant;
-use crate::base::ring::PlanVersion;
+use crate::base::record::Record;
 use crate::model::request::{Acks, Problem};
 use crate::model::target::Target;
-use crate::model::version::{Acceptor, Ballot, KeyState, codec};
+use crate::model::version::{Acceptor, Ballot, Digest, KeyState, Kind, codec};
 use crate::protocol::message::atomic::{Phase, Vote};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::{StepContext, Timer};
@@ -27,29 +27,35 @@ const BACKOFF_MS_MAX: u64 = 1_000;
 /// The work on one key, from its first request until its queue is empty.
 pub(super) struct Round {
     pub(super) target: Target,
-    stage: Stage,
+    pub(super) stage: Stage,
     /// The requests that the current attempt serves.
-    batch: Vec<OpId>,
+    pub(super) batch: Vec<OpId>,
+    /// The encoded proposal of checked writes, while the replicas are asked to accept it.
+    pub(super) proposal: Option<Record>,
+    /// Until this time the round goes on without any request, to decide an open proposal.
+    pub(super) settles_until: Millis,
     /// The request whose write the current attempt proposes.
     writer: Option<OpId>,
     /// Whether a read has found no quiescent majority, so that the next attempt must write.
-    must_write: bool,
+    pub(super) must_write: bool,
     /// The highest ballot that has outbid this round.
-    outbid_by: Ballot,
+    pub(super) outbid_by: Ballot,
     /// How many attempts in a row have failed.
     failures: u32,
     /// How often the timer of the current phase has fired.
-    waits: u32,
+    pub(super) waits: u32,
     /// When the current attempt began.
     began_at: Millis,
     due: Millis,
 }
 
-enum Stage {
+pub(super) enum Stage {
     /// The round waits for its timer.
     Backoff,
     /// The round waits for the local copy.
     Loading,
+    /// The round waits until its checked writes have been applied.
+    Evaluating(Attempt),
     Voting(Box<Tally>),
 }
 
@@ -59,6 +65,8 @@ impl Round {
             target,
             stage: Stage::Backoff,
             batch: Vec::new(),
+            proposal: None,
+            settles_until: Millis(0),
             writer: None,
             must_write: false,
             outbid_by: Ballot::ZERO,
@@ -69,8 +77,13 @@ impl Round {
         })
     }
 
+    pub(super) fn is_atomic(&self) -> bool {
+        self.target.entry.settings.policy.kind() == Kind::Atomic
+    }
+
     pub(super) fn is_writing(&self) -> bool {
-        matches!(&self.stage, Stage::Voting(tally) if !matches!(tally.phase, Phase::Read { .. }))
+        !self.is_atomic()
+            || matches!(&self.stage, Stage::Voting(tally) if !matches!(tally.phase, Phase::Read { .. }))
     }
 }
 
@@ -79,16 +92,18 @@ impl Proposer {
     pub(super) fn start(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, mut round: Box<Round>) {
         let (mut ops, majority) = (self.take_queue(&round.target), Majority::of(cluster_view, &round.target));
         let exists = cluster_view.metadata_service.by_id(round.target.entry.id).is_some();
-        if !exists || !majority.is_primary(ctx.config.node) {
+        let may_propose = exists && majority.is_primary(ctx.config.node);
+        if !may_propose && round.is_atomic() {
             ops.drain(..).for_each(|op| self.hand_back(ctx, op));
-        } else if let Err(problem) = majority.check(|node| cluster_view.is_reachable(node)) {
+        } else if let Err(problem) = majority.check(|node| may_propose && cluster_view.is_reachable(node)) {
             ops.drain(..).for_each(|op| self.fail(ctx, op, problem.clone()));
-        } else if round.must_write {
+            round.settles_until = Millis(0);
+        } else if round.must_write && round.is_atomic() {
             let for_first_primary: Vec<OpId> =
                 ops.extract_if(.., |op| self.requests[op].has_other_proposer).collect();
             for_first_primary.into_iter().for_each(|op| self.hand_back(ctx, op));
         }
-        if ops.is_empty() {
+        if ops.is_empty() && ctx.now >= round.settles_until {
             self.queues.remove(&round.target.storage_key);
             return;
         }
@@ -100,16 +115,22 @@ impl Proposer {
     }
 
     /// Chooses the first phase from the local copy, which is `None` if it is unreadable, and asks other replicas.
-    /// Returns the phase, on which the local replica votes too. It queues no action, because the replica calls it.
+    /// Returns the phase, if the local replica is to vote on it now. `may_need_round` tells whether a checked write
+    /// could need more than a refusal.
     pub(crate) fn own_copy_loaded(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         op: OpId,
-        own: Option<&Acceptor>,
-    ) -> Option<Phase> {
+        own: Option<&KeyState>,
+        may_need_round: impl Fn(OpId, &KeyState) -> bool,
+    ) -> Option<(Phase, Option<Digest>)> {
         let mut round = self.take_round(ctx, op)?;
-        let (state, wall) = (own.cloned().unwrap_or_default(), cluster_view.membership.wall_time(ctx.now));
+        if !round.is_atomic() {
+            return self.begin_attempt(ctx, cluster_view, (op, round), own, may_need_round);
+        }
+        let state = if let Some(KeyState::Atomic(own)) = own { own.clone() } else { Acceptor::default() };
+        let wall = cluster_view.membership.wall_time(ctx.now);
         round.batch = self.take_queue(&round.target);
         let applies = |op: &OpId| match &self.requests[op].intent {
             Intent::Write(write) => write.verdict(ctx, &state, wall) == Verdict::Applies,
@@ -126,17 +147,32 @@ impl Proposer {
         } else {
             Phase::Read { known }
         };
-        let mut tally = Tally::new(cluster_view, &round.target, phase.clone(), state);
+        let mut tally = Tally::new(
+            cluster_view,
+            Majority::of(cluster_view, &round.target),
+            (phase.clone(), None),
+            KeyState::Atomic(state),
+        );
         tally.expect_own_vote(ctx.config.node, own.is_some());
+        self.ask_majority(ctx, cluster_view, (op, round), tally);
+        Some((phase, None))
+    }
+
+    /// Begins a phase by asking as few replicas as it needs.
+    pub(super) fn ask_majority(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        (op, mut round): (OpId, Box<Round>),
+        mut tally: Tally,
+    ) {
         tally.ask_enough(ctx, cluster_view, (&round.target, op));
         (round.stage, round.waits) = (Stage::Voting(Box::new(tally)), 0);
         self.wait(ctx, op, round, ctx.config.hedge_ms);
-        Some(phase)
     }
 
     fn next_ballot(&mut self, ctx: &StepContext, cluster_view: &ClusterView, above: Ballot) -> Ballot {
-        let plan = if !mutant!(ctx, BallotWithoutPlan) { ctx.plan } else { PlanVersion::FIRST };
-        let term = Ballot::term_of(cluster_view.metadata_service.metadata().head.generation, plan);
+        let term = current_term(ctx, cluster_view);
         let wall = cluster_view.membership.wall_time(ctx.now);
         // A number that a wrong clock left far ahead is not continued, because it would delay garbage collection.
         if self.last_number > Ballot::number_at(wall.after(ctx.config.timeout_ms)) {
@@ -181,10 +217,10 @@ impl Proposer {
         else {
             return;
         };
-        let is_read = matches!(tally.phase, Phase::Read { .. });
-        let is_decided = if is_read { tally.quiescent(ctx).is_some() } else { tally.highest().is_some() };
+        let is_decided =
+            if tally.is_atomic_read() { tally.quiescent(ctx).is_some() } else { tally.has_majority() };
         if !is_decided && tally.may_succeed(cluster_view) {
-            if tally.highest().is_none() {
+            if !tally.has_majority() {
                 return tally.ask_enough(ctx, cluster_view, (target, op));
             }
             // The replies to a read differ. The other replicas may still agree with one of them.
@@ -195,13 +231,14 @@ impl Proposer {
         }
         let Some(mut round) = self.take_round(ctx, op) else { return };
         let Stage::Voting(tally) = std::mem::replace(&mut round.stage, Stage::Backoff) else { return };
-        let Some(highest) = tally.highest() else {
+        if !tally.has_majority() {
             return self.lacks_majority(ctx, cluster_view, round, &tally);
-        };
+        }
+        let Some(highest) = tally.highest() else { return self.end_phase(ctx, cluster_view, round, *tally) };
         match tally.phase {
             Phase::Read { .. } => self.end_read(ctx, cluster_view, round, &tally),
             Phase::Prepare { ballot, .. } => {
-                self.propose(ctx, cluster_view, round, (ballot, highest.clone()), tally.acks())
+                self.propose(ctx, cluster_view, round, (ballot, highest.clone()))
             }
             Phase::Accept(_) => self.finish(ctx, cluster_view, round, highest, tally.acks()),
         }
@@ -217,11 +254,6 @@ impl Proposer {
         match tally.quiescent(ctx) {
             Some(state) if !must_expire(ctx, cluster_view, state) => {
                 self.finish(ctx, cluster_view, round, state, tally.acks())
-            }
-            Some(state) if mutant!(ctx, ExpiresLocally) => {
-                let mut state = state.clone();
-                state.expire();
-                self.finish(ctx, cluster_view, round, &state, tally.acks())
             }
             _ => {
                 round.must_write = true;
@@ -239,7 +271,6 @@ impl Proposer {
         cluster_view: &ClusterView,
         mut round: Box<Round>,
         (ballot, mut state): (Ballot, Acceptor),
-        acks: Acks,
     ) {
         if must_expire(ctx, cluster_view, &state) {
             state.expire();
@@ -267,12 +298,13 @@ impl Proposer {
                 break;
             }
         }
-        if round.writer.is_none() && mutant!(ctx, RefusesWithoutAccept) {
-            return self.finish(ctx, cluster_view, round, &state, acks);
-        }
         (state.promised, state.accepted) = (ballot, ballot);
-        let phase = Phase::Accept(codec::record(&KeyState::Atomic(state.clone())));
-        let (op, mut tally) = (ctx.op(), Tally::new(cluster_view, &round.target, phase, state));
+        let state = KeyState::Atomic(state);
+        let phase = Phase::Accept(codec::record(&state));
+        let (op, mut tally) = (
+            ctx.op(),
+            Tally::new(cluster_view, Majority::of(cluster_view, &round.target), (phase, None), state),
+        );
         tally.ask_all(ctx, cluster_view, (&round.target, op), false);
         (round.stage, round.waits) = (Stage::Voting(Box::new(tally)), 1);
         self.wait(ctx, op, round, ctx.config.fallback_after_ms);
@@ -287,9 +319,6 @@ impl Proposer {
         state: &Acceptor,
         acks: Acks,
     ) {
-        if mutant!(ctx, JoinsRunningRound) {
-            round.batch.extend(self.take_queue(&round.target));
-        }
         let chosen = Chosen { target: &round.target, state, acks };
         let mut left = Vec::new();
         for op in std::mem::take(&mut round.batch) {
@@ -310,9 +339,20 @@ impl Proposer {
         }
         // The local copy may be behind, and would then keep saying that these writes fail.
         round.must_write = !left.is_empty();
-        (round.writer, round.failures, round.outbid_by) = (None, 0, Ballot::ZERO);
-        self.queue(&round.target).shortfall = None;
         self.requeue(&round.target, left);
+        self.start_afresh(ctx, cluster_view, round);
+    }
+
+    /// Begins the next attempt after one that has succeeded.
+    pub(super) fn start_afresh(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        mut round: Box<Round>,
+    ) {
+        (round.writer, round.failures, round.outbid_by) = (None, 0, Ballot::ZERO);
+        round.settles_until = Millis(0);
+        self.queue(&round.target).shortfall = None;
         self.start(ctx, cluster_view, round);
     }
 
@@ -324,14 +364,15 @@ impl Proposer {
         tally: &Tally,
     ) {
         self.queue(&round.target).shortfall = tally.shortfall();
-        if let Some(problem) = tally.shortfall().filter(|_| !tally.is_worth_repeating(cluster_view)) {
+        if let Some(problem) = tally.lasting_shortfall(cluster_view) {
             round.batch.drain(..).for_each(|op| self.fail(ctx, op, problem.clone()));
+            round.settles_until = Millis(0);
         }
         self.back_off(ctx, round);
     }
 
     /// Repeats the attempt after a random time, so that two proposers do not keep outbidding each other.
-    fn back_off(&mut self, ctx: &mut StepContext, mut round: Box<Round>) {
+    pub(super) fn back_off(&mut self, ctx: &mut StepContext, mut round: Box<Round>) {
         self.requeue(&round.target, std::mem::take(&mut round.batch));
         let mut longest_ms = BACKOFF_MS << round.failures.min(DOUBLINGS_MAX);
         if round.failures >= QUICK_BACKOFFS {
@@ -351,7 +392,11 @@ impl Proposer {
                 ctx.counters.atomic_outbid += 1;
                 self.back_off(ctx, round);
             }
-            Stage::Voting(tally) if round.batch.iter().any(|op| self.requests.contains_key(op)) => {
+            // Every write has a deadline, so its evaluation ends.
+            Stage::Evaluating(_) => self.wait(ctx, op, round, ctx.config.timeout_ms),
+            Stage::Voting(tally)
+                if ctx.now < round.settles_until || round.batch.iter().any(|op| self.is_waiting(*op)) =>
+            {
                 self.queue(&round.target).shortfall = tally.shortfall();
                 tally.ask_all(ctx, cluster_view, (&round.target, op), round.waits > 0);
                 let wait_ms = ctx.config.fallback_after_ms << round.waits.min(DOUBLINGS_MAX);
@@ -373,29 +418,40 @@ impl Proposer {
 
     /// Starts all rounds again, because their votes count only under the plan in which they began.
     pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
-        for (op, round) in std::mem::take(&mut self.rounds) {
+        // An evaluation runs to its end, and its result is discarded then.
+        let is_interrupted = |_: &OpId, round: &mut Box<Round>| !matches!(round.stage, Stage::Evaluating(_));
+        for (op, round) in Vec::from_iter(self.rounds.extract_if(.., is_interrupted)) {
             ctx.clear_timer(round.due, Timer::AtomicRound(op));
             self.restart(ctx, cluster_view, round);
         }
     }
 
-    fn restart(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, mut round: Box<Round>) {
+    pub(super) fn restart(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        mut round: Box<Round>,
+    ) {
         round.writer = None;
         self.requeue(&round.target, std::mem::take(&mut round.batch));
         self.start(ctx, cluster_view, round);
     }
 
-    fn wait(&mut self, ctx: &mut StepContext, op: OpId, mut round: Box<Round>, wait_ms: u64) {
+    pub(super) fn wait(&mut self, ctx: &mut StepContext, op: OpId, mut round: Box<Round>, wait_ms: u64) {
         round.due = ctx.now.after(wait_ms);
         ctx.set_timer(round.due, Timer::AtomicRound(op));
         self.rounds.insert(op, round);
     }
 
-    fn take_round(&mut self, ctx: &mut StepContext, op: OpId) -> Option<Box<Round>> {
+    pub(super) fn take_round(&mut self, ctx: &mut StepContext, op: OpId) -> Option<Box<Round>> {
         let round = self.rounds.remove(&op)?;
         ctx.clear_timer(round.due, Timer::AtomicRound(op));
         Some(round)
     }
+}
+
+pub(super) fn current_term(ctx: &StepContext, cluster_view: &ClusterView) -> u64 {
+    Ballot::term_of(cluster_view.metadata_service.metadata().head.generation, ctx.plan)
 }
 
 /// Returns whether the value has expired by a clock that may be trusted. If one node only hid it, a node with a

@@ -1,7 +1,6 @@
-//! Schedules that random search rarely finds. Each goes wrong with its mutant, and only with it.
+//! Schedules that random search rarely finds.
 
 use crate::base::id::{ClientTicket, RequestId};
-use crate::base::mutant::Mutant;
 use crate::base::uptime::Uptime;
 use crate::model::catalog::{Change, Policy, Restore, Settings};
 use crate::model::layout::{Edit, Phase};
@@ -22,9 +21,8 @@ const LEVEL: Level = Level::Keyspace;
 /// Long enough for a rebuild.
 const TIMEOUT_MS: u64 = 60_000;
 
-fn cluster(policy: Policy, mutant: Option<Mutant>) -> Cluster {
+fn cluster(policy: Policy) -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.set_mutant(mutant);
     cluster.keyspace("k", policy);
     cluster.run_for(1_000);
     cluster
@@ -37,10 +35,14 @@ fn put(cluster: &Cluster, basis: Basis, id: u8) -> Request {
     Request::strict("k".into(), cluster.key.clone(), LEVEL, put)
 }
 
-/// Has a node propose a put itself, as it does when the client's first attempt has timed out.
+/// Has a node propose a put itself, as it does once the other primaries have timed out.
 fn propose(cluster: &mut Cluster, node: usize, timeout_ms: u64) {
     let retry_of_ms_ago = Some(cluster.nodes[node].node_services.config.timeout_ms);
     let request = put(cluster, Basis::Absent, node as u8);
+    for other in 0..cluster.nodes.len() {
+        let (other, now) = (cluster.id(other), cluster.now);
+        cluster.nodes[node].avoid_as_coordinator(other, now);
+    }
     cluster.send(node, Request { retry_of_ms_ago, timeout_ms: Some(timeout_ms), ..request });
 }
 
@@ -109,20 +111,18 @@ fn is_collected(cluster: &Cluster) -> bool {
 
 #[test]
 fn conditions_meet_at_one_node() {
-    for mutant in [None, Some(Mutant::ConditionsAnywhere)] {
-        let mut cluster = cluster(Policy::Siblings, mutant);
-        for node in 0..3 {
-            let request = put(&cluster, Basis::Absent, node as u8);
-            cluster.queue.push_back((node, Event::Client { ticket: ClientTicket(node as u64), request }));
-        }
-        cluster.run();
-        assert_eq!(winners(&cluster) > 1, mutant.is_some());
+    let mut cluster = cluster(Policy::Siblings);
+    for node in 0..3 {
+        let request = put(&cluster, Basis::Absent, node as u8);
+        cluster.queue.push_back((node, Event::Client { ticket: ClientTicket(node as u64), request }));
     }
+    cluster.run();
+    assert_eq!(winners(&cluster), 1);
 }
 
 /// Returns how many of two puts win, if node 1 loses the only copy of a promise in between.
-fn winners_after_loss(mutant: Option<Mutant>, lose: fn(&mut Cluster, usize)) -> usize {
-    let mut cluster = cluster(Policy::Atomic, mutant);
+fn winners_after_loss(lose: fn(&mut Cluster, usize)) -> usize {
+    let mut cluster = cluster(Policy::Atomic);
     // Node 2 cannot store its own promise, and its request to node 0 is slow.
     cluster.holds = |to, message| to == 0 && matches!(message, Message::Atomic(..));
     cluster.full.insert(2);
@@ -146,19 +146,17 @@ fn winners_after_loss(mutant: Option<Mutant>, lose: fn(&mut Cluster, usize)) -> 
 
 #[test]
 fn a_lost_disk_cancels_its_rounds() {
-    assert_eq!(winners_after_loss(None, replace_disk), 1);
-    assert_eq!(winners_after_loss(Some(Mutant::RebuildWithoutFence), replace_disk), 2);
+    assert_eq!(winners_after_loss(replace_disk), 1);
 }
 
 #[test]
 fn a_damaged_range_cancels_its_rounds() {
-    assert_eq!(winners_after_loss(None, damage_disk), 1);
-    assert_eq!(winners_after_loss(Some(Mutant::ScrubWithoutFence), damage_disk), 2);
+    assert_eq!(winners_after_loss(damage_disk), 1);
 }
 
 #[test]
 fn a_rebuilding_replica_stores_new_values() {
-    let mut cluster = cluster(Policy::Atomic, None);
+    let mut cluster = cluster(Policy::Atomic);
     cluster.holds = |_, message| matches!(message, Message::Tree(..));
     cluster.disks[2].clear();
     cluster.boot(2);
@@ -171,61 +169,55 @@ fn a_rebuilding_replica_stores_new_values() {
 
 #[test]
 fn revisions_grow_when_the_floors_are_lost() {
-    for mutant in [None, Some(Mutant::BallotWithoutPlan)] {
-        let mut cluster = cluster(Policy::Atomic, mutant);
-        let Outcome::Wrote(deleted) = delete(&mut cluster) else { panic!() };
-        run_until(&mut cluster, is_collected);
-        for node in 0..3 {
-            replace_disk(&mut cluster, node);
-            cluster.run_for(3_000);
-        }
-        turn_clocks_back(&mut cluster);
-        assert_eq!(cluster.wrote(0, LEVEL, "a", Basis::Absent).dot > deleted.dot, mutant.is_none());
+    let mut cluster = cluster(Policy::Atomic);
+    let Outcome::Wrote(deleted) = delete(&mut cluster) else { panic!() };
+    run_until(&mut cluster, is_collected);
+    for node in 0..3 {
+        replace_disk(&mut cluster, node);
+        cluster.run_for(3_000);
     }
+    turn_clocks_back(&mut cluster);
+    assert!(cluster.wrote(0, LEVEL, "a", Basis::Absent).dot > deleted.dot);
 }
 
 #[test]
 fn a_younger_cluster_writes_a_restored_key() {
-    for mutant in [None, Some(Mutant::RestoreKeepsBallots)] {
-        let mut source = cluster(Policy::Atomic, mutant);
-        replace_disk(&mut source, 2);
-        source.wrote(0, LEVEL, "a", Basis::Blind);
-        let scan = Scan { limit: 1, show: Show::States { bytes_max: 1_000 }, ..Scan::default() };
-        let request = Request::strict("k".into(), Bytes::new(), Level::All, Operation::Scan(scan));
-        let Outcome::Scanned(mut page) = source.call(0, request) else { panic!() };
-        let record = page.states.remove(0).record.expect("the key is quiescent");
+    let mut source = cluster(Policy::Atomic);
+    replace_disk(&mut source, 2);
+    source.wrote(0, LEVEL, "a", Basis::Blind);
+    let scan = Scan { limit: 1, show: Show::States { bytes_max: 1_000 }, ..Scan::default() };
+    let request = Request::strict("k".into(), Bytes::new(), Level::All, Operation::Scan(scan));
+    let Outcome::Scanned(mut page) = source.call(0, request) else { panic!() };
+    let record = page.states.remove(0).record.expect("the key is quiescent");
 
-        let mut target = Cluster::new(3);
-        let restore = Some(Restore { source: "backup".into(), epoch: 1, is_complete: false });
-        target.keyspace_with("k", Settings { restore, ..Settings::new(Policy::Atomic) });
-        assert!(matches!(target.request(0, Level::All, Operation::Import { record }), Outcome::Imported(_)));
-        target.update(Change { finish_restore: true, ..Change::default() });
-        target.run_for(1_000);
-        // Even a retry succeeds, although the key has no history.
-        let base = Basis::Unchanged(target.get(0, LEVEL).context);
-        let outcome = target.call(0, Request { retry_of_ms_ago: Some(1), ..put(&target, base, 1) });
-        assert_eq!(matches!(outcome, Outcome::Wrote(_)), mutant.is_none(), "{outcome:?}");
-    }
+    let mut target = Cluster::new(3);
+    let restore = Some(Restore { source: "backup".into(), epoch: 1, is_complete: false });
+    target.keyspace_with("k", Settings { restore, ..Settings::new(Policy::Atomic) });
+    assert!(matches!(target.request(0, Level::All, Operation::Import { record }), Outcome::Imported(_)));
+    target.update(Change { finish_restore: true, ..Change::default() });
+    target.run_for(1_000);
+    // Even a retry succeeds, although the key has no history.
+    let base = Basis::Unchanged(target.get(0, LEVEL).context);
+    let outcome = target.call(0, Request { retry_of_ms_ago: Some(1), ..put(&target, base, 1) });
+    assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
 }
 
 #[test]
 fn a_late_accept_revives_nothing() {
-    for mutant in [None, Some(Mutant::NoFloor)] {
-        let mut cluster = cluster(Policy::Atomic, mutant);
-        cluster.holds = |to, message| to == 2 && is_accept(message);
-        propose(&mut cluster, 0, TIMEOUT_MS);
-        cluster.holds = |_, _| false;
-        assert!(matches!(delete(&mut cluster), Outcome::Wrote(_)));
-        run_until(&mut cluster, is_collected);
-        cluster.release();
-        cluster.crash(0, true);
-        assert_eq!(values(&cluster.get(2, LEVEL)).is_empty(), mutant.is_none());
-    }
+    let mut cluster = cluster(Policy::Atomic);
+    cluster.holds = |to, message| to == 2 && is_accept(message);
+    propose(&mut cluster, 0, TIMEOUT_MS);
+    cluster.holds = |_, _| false;
+    assert!(matches!(delete(&mut cluster), Outcome::Wrote(_)));
+    run_until(&mut cluster, is_collected);
+    cluster.release();
+    cluster.crash(0, true);
+    assert!(values(&cluster.get(2, LEVEL)).is_empty());
 }
 
 /// Returns whether a client sees a value that is then lost, while node 3 replaces node 1.
-fn move_loses_value(mutant: Option<Mutant>) -> bool {
-    let mut cluster = cluster(Policy::Atomic, mutant);
+fn move_loses_value() -> bool {
+    let mut cluster = cluster(Policy::Atomic);
     replace_member(&mut cluster, 1);
     run_until(&mut cluster, |cluster| phase(cluster) == Some(Phase::Join));
     // The keys are verified, but the phase does not end. A put then reaches only a majority of the old primaries.
@@ -247,13 +239,12 @@ fn move_loses_value(mutant: Option<Mutant>) -> bool {
 
 #[test]
 fn a_moving_key_needs_both_majorities() {
-    let mutants = [None, Some(Mutant::ReadsOneSet), Some(Mutant::AcceptsOneSet)];
-    assert_eq!(mutants.map(move_loses_value), [false, true, true]);
+    assert!(!move_loses_value());
 }
 
 #[test]
 fn a_delayed_retry_is_not_applied_again() {
-    let mut cluster = cluster(Policy::Atomic, None);
+    let mut cluster = cluster(Policy::Atomic);
     // A key never forgets its creation, so the retried write must be a later one.
     cluster.wrote(0, LEVEL, "created", Basis::Blind);
     let first = put(&cluster, Basis::Blind, 200);
@@ -296,94 +287,82 @@ fn appears_after_denial(cluster: &mut Cluster, reader: usize) -> bool {
 
 #[test]
 fn a_denied_put_never_appears() {
-    for mutant in [None, Some(Mutant::ReadIgnoresPromise), Some(Mutant::RefusesWithoutAccept)] {
-        let mut cluster = cluster(Policy::Atomic, mutant);
-        let unaware = 3 - leave_put_unfinished(&mut cluster);
-        assert_eq!(appears_after_denial(&mut cluster, unaware), mutant.is_some(), "{mutant:?}");
-    }
+    let mut cluster = cluster(Policy::Atomic);
+    let unaware = 3 - leave_put_unfinished(&mut cluster);
+    assert!(!appears_after_denial(&mut cluster, unaware));
 }
 
 #[test]
 fn a_promise_moves_with_its_key() {
-    let leaver = leave_put_unfinished(&mut cluster(Policy::Atomic, None));
-    for mutant in [None, Some(Mutant::RepairDropsPromise)] {
-        let mut cluster = cluster(Policy::Atomic, mutant);
-        replace_member(&mut cluster, leaver);
-        // The promise comes after the bulk of the keys was copied.
-        cluster.holds = |_, message| matches!(message, Message::Consensus(_));
-        cluster.run_for(1_000);
-        assert_eq!((phase(&cluster), leave_put_unfinished(&mut cluster)), (Some(Phase::Copy), leaver));
-        run_until(&mut cluster, |cluster| phase(cluster) == Some(Phase::Settled));
-        assert_eq!(appears_after_denial(&mut cluster, 3 - leaver), mutant.is_some());
-    }
+    let leaver = leave_put_unfinished(&mut cluster(Policy::Atomic));
+    let mut cluster = cluster(Policy::Atomic);
+    replace_member(&mut cluster, leaver);
+    // The promise comes after the bulk of the keys was copied.
+    cluster.holds = |_, message| matches!(message, Message::Consensus(_));
+    cluster.run_for(1_000);
+    assert_eq!((phase(&cluster), leave_put_unfinished(&mut cluster)), (Some(Phase::Copy), leaver));
+    run_until(&mut cluster, |cluster| phase(cluster) == Some(Phase::Settled));
+    assert!(!appears_after_denial(&mut cluster, 3 - leaver));
 }
 
 #[test]
 fn a_scanned_value_stays() {
-    for mutant in [None, Some(Mutant::ScanShowsUnchosen)] {
-        let mut cluster = cluster(Policy::Atomic, mutant);
-        leave_put_unfinished(&mut cluster);
-        cluster.crash(1, true);
-        // No round can finish, not even the repair that follows a scan.
-        cluster.holds = |_, message| matches!(message, Message::Tree(..) | Message::Atomic(..));
-        let items = cluster.scan(0, LEVEL, "", Scan { limit: 1, ..Scan::default() }).unwrap();
-        let was_listed = items.iter().any(|item| item.got.is_none());
-        cluster.crash(0, true);
-        cluster.holds = |_, message| matches!(message, Message::Tree(..));
-        cluster.boot(1);
-        cluster.run_for(3_000);
-        assert_eq!(was_listed && values(&cluster.get(1, LEVEL)).is_empty(), mutant.is_some());
-    }
+    let mut cluster = cluster(Policy::Atomic);
+    leave_put_unfinished(&mut cluster);
+    cluster.crash(1, true);
+    // No round can finish, not even the repair that follows a scan.
+    cluster.holds = |_, message| matches!(message, Message::Tree(..) | Message::Atomic(..));
+    let items = cluster.scan(0, LEVEL, "", Scan { limit: 1, ..Scan::default() }).unwrap();
+    let was_listed = items.iter().any(|item| item.got.is_none());
+    cluster.crash(0, true);
+    cluster.holds = |_, message| matches!(message, Message::Tree(..));
+    cluster.boot(1);
+    cluster.run_for(3_000);
+    assert!(!was_listed || !values(&cluster.get(1, LEVEL)).is_empty());
 }
 
 #[test]
 fn an_empty_disk_does_not_vote() {
-    for mutant in [None, Some(Mutant::RebuildingVotes)] {
-        let mut cluster = cluster(Policy::Atomic, mutant);
-        cluster.holds = |to, message| matches!(message, Message::Tree(..)) || (to == 2 && is_accept(message));
-        propose(&mut cluster, 0, TIMEOUT_MS);
-        assert_eq!(winners(&cluster), 1);
-        cluster.holds = |_, message| matches!(message, Message::Tree(..));
-        cluster.disks[1].clear();
-        cluster.boot(1);
-        cluster.run_for(3_000);
-        cluster.crash(0, true);
-        let outcome = cluster.get_outcome(2, LEVEL);
-        let is_lost = matches!(&outcome, Outcome::Got(reply) if values(reply).is_empty());
-        assert_eq!(is_lost, mutant.is_some(), "{outcome:?}");
-    }
+    let mut cluster = cluster(Policy::Atomic);
+    cluster.holds = |to, message| matches!(message, Message::Tree(..)) || (to == 2 && is_accept(message));
+    propose(&mut cluster, 0, TIMEOUT_MS);
+    assert_eq!(winners(&cluster), 1);
+    cluster.holds = |_, message| matches!(message, Message::Tree(..));
+    cluster.disks[1].clear();
+    cluster.boot(1);
+    cluster.run_for(3_000);
+    cluster.crash(0, true);
+    let outcome = cluster.get_outcome(2, LEVEL);
+    let is_lost = matches!(&outcome, Outcome::Got(reply) if values(reply).is_empty());
+    assert!(!is_lost, "{outcome:?}");
 }
 
 #[test]
 fn a_slower_clock_revives_no_lease() {
-    for mutant in [None, Some(Mutant::ExpiresLocally)] {
-        let returns = |reader| {
-            let mut cluster = cluster(Policy::Atomic, mutant);
-            cluster.update(Change { ttl_ms: Some(Some(100)), ..Change::default() });
-            cluster.wrote(0, LEVEL, "a", Basis::Absent);
-            cluster.ahead_ms.fill(200);
-            assert!(values(&cluster.get(reader, LEVEL)).is_empty());
-            cluster.ahead_ms.fill(0);
-            !values(&cluster.get(reader, LEVEL)).is_empty()
-        };
-        assert_eq!((0..3).any(returns), mutant.is_some());
-    }
+    let returns = |reader| {
+        let mut cluster = cluster(Policy::Atomic);
+        cluster.update(Change { ttl_ms: Some(Some(100)), ..Change::default() });
+        cluster.wrote(0, LEVEL, "a", Basis::Absent);
+        cluster.ahead_ms.fill(200);
+        assert!(values(&cluster.get(reader, LEVEL)).is_empty());
+        cluster.ahead_ms.fill(0);
+        !values(&cluster.get(reader, LEVEL)).is_empty()
+    };
+    assert!(!(0..3).any(returns));
 }
 
 #[test]
 fn a_get_joins_no_earlier_round() {
-    for mutant in [None, Some(Mutant::JoinsRunningRound)] {
-        let mut cluster = cluster(Policy::Atomic, mutant);
-        let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
-        let get = Request::strict("k".into(), cluster.key.clone(), LEVEL, get);
-        cluster.holds = |to, message| to == 2 && matches!(message, Message::Atomic(..));
-        cluster.send(2, get.clone());
-        propose(&mut cluster, 0, TIMEOUT_MS);
-        run_until(&mut cluster, |cluster| winners(cluster) == 1);
-        let later = cluster.send(2, get);
-        cluster.release();
-        run_until(&mut cluster, |cluster| cluster.outcomes.contains_key(&later));
-        let Outcome::Got(reply) = &cluster.outcomes[&later] else { panic!() };
-        assert_eq!(values(reply).is_empty(), mutant.is_some());
-    }
+    let mut cluster = cluster(Policy::Atomic);
+    let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+    let get = Request::strict("k".into(), cluster.key.clone(), LEVEL, get);
+    cluster.holds = |to, message| to == 2 && matches!(message, Message::Atomic(..));
+    cluster.send(2, get.clone());
+    propose(&mut cluster, 0, TIMEOUT_MS);
+    run_until(&mut cluster, |cluster| winners(cluster) == 1);
+    let later = cluster.send(2, get);
+    cluster.release();
+    run_until(&mut cluster, |cluster| cluster.outcomes.contains_key(&later));
+    let Outcome::Got(reply) = &cluster.outcomes[&later] else { panic!() };
+    assert!(!values(reply).is_empty());
 }

@@ -8,7 +8,7 @@ use crate::base::mutant::mutant;
 use crate::model::quorum::{Count, Requirement, Scope};
 use crate::model::request::{Acks, Problem};
 use crate::model::target::Target;
-use crate::model::version::{Acceptor, Ballot, KeyState, codec};
+use crate::model::version::{Acceptor, Ballot, Digest, KeyState, Kind, codec};
 use crate::protocol::message::Message;
 use crate::protocol::message::atomic::{AtomicMessage, Phase, Vote};
 use crate::request_path::cluster_view::ClusterView;
@@ -18,6 +18,8 @@ use crate::runtime::step::StepContext;
 pub(super) struct Majority {
     first: Requirement,
     second: Option<Requirement>,
+    /// For checks, the read quorum in the datacenter of each client. It has the merged writes that a get would find.
+    readers: Vec<Requirement>,
 }
 
 impl Majority {
@@ -27,16 +29,41 @@ impl Majority {
         Majority {
             first: cluster_view.requirement(target, need),
             second: cluster_view.second_requirement(target, need),
+            readers: Vec::new(),
         }
     }
 
+    /// Adds the read quorum of the clients that have called these nodes.
+    pub(super) fn with_readers(
+        mut self,
+        cluster_view: &ClusterView,
+        target: &Target,
+        entries: impl Iterator<Item = NodeId>,
+    ) -> Majority {
+        for entry in entries {
+            let need = Count::of_reads(&target.entry.settings).within(Scope::LocalTo(entry));
+            let readers = cluster_view.requirement(target, need);
+            if !self.sets().any(|set| set.primaries == readers.primaries && set.needed >= readers.needed) {
+                self.readers.push(readers);
+            }
+        }
+        self
+    }
+
     fn sets(&self) -> impl Iterator<Item = &Requirement> {
-        std::iter::once(&self.first).chain(&self.second)
+        std::iter::once(&self.first).chain(&self.second).chain(&self.readers)
     }
 
     /// Returns whether a node is one of the primaries that may propose.
     pub(super) fn is_primary(&self, node: NodeId) -> bool {
         self.first.primaries.contains(&node)
+    }
+
+    /// Returns whether any other primary is enough together with the proposer.
+    pub(super) fn is_pair(&self) -> bool {
+        let is_met_by_two =
+            |set: &Requirement| set.needed <= 1 || (set.needed == 2 && set.primaries == self.first.primaries);
+        self.second.is_none() && self.sets().all(is_met_by_two)
     }
 
     /// Returns how many votes are missing if those replicas vote for which `votes` is true.
@@ -54,8 +81,13 @@ impl Majority {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Status {
     Unasked,
+    /// The proposer itself, which is asked once another replica has granted.
+    Last,
     Asked,
-    Granted { promised: Ballot, accepted: Ballot },
+    Granted {
+        promised: Ballot,
+        accepted: Ballot,
+    },
     Rebuilding,
     Unable,
 }
@@ -63,21 +95,23 @@ enum Status {
 /// One phase in progress.
 pub(super) struct Tally {
     pub(super) phase: Phase,
+    /// For checked writes, the digest that the requests carry.
+    versions: Option<Digest>,
     majority: Majority,
     /// The replicas in the order in which they are asked.
     replicas: Vec<(NodeId, Status)>,
-    /// The proposer's own state, and the different ones that votes have brought.
-    states: Vec<Acceptor>,
+    /// The proposer's own state or its proposal, and then the different states that votes have brought.
+    pub(super) states: Vec<KeyState>,
 }
 
 impl Tally {
-    pub(super) fn new(cluster_view: &ClusterView, target: &Target, phase: Phase, own: Acceptor) -> Tally {
-        let (config, mut majority) = (cluster_view.config, Majority::of(cluster_view, target));
-        match phase {
-            Phase::Read { .. } if mutant!(config, ReadsOneSet) => majority.second = None,
-            Phase::Accept(_) if mutant!(config, AcceptsOneSet) => majority.second = None,
-            _ => {}
-        }
+    pub(super) fn new(
+        cluster_view: &ClusterView,
+        majority: Majority,
+        (phase, versions): (Phase, Option<Digest>),
+        own: KeyState,
+    ) -> Tally {
+        let config = cluster_view.config;
         let mut replicas: Vec<(NodeId, Status)> = Vec::new();
         for node in majority.sets().flat_map(|set| set.primaries.iter()) {
             if replicas.iter().all(|(other, _)| other != node) {
@@ -96,7 +130,7 @@ impl Tally {
                 is_full(*node),
             )
         });
-        Tally { phase, majority, replicas, states: vec![own] }
+        Tally { phase, versions, majority, replicas, states: vec![own] }
     }
 
     /// Returns whether this phase asks for promises of this ballot.
@@ -123,6 +157,17 @@ impl Tally {
         self.set_status(own, if is_readable { Status::Asked } else { Status::Unable });
     }
 
+    /// Has this node vote only after another replica, unless it is the only one.
+    pub(super) fn vote_last(&mut self, own: NodeId) {
+        if self.replicas.len() > 1 {
+            self.set_status(own, Status::Last);
+        }
+    }
+
+    pub(super) fn is_atomic_read(&self) -> bool {
+        matches!(self.phase, Phase::Read { .. }) && self.states[0].kind() == Kind::Atomic
+    }
+
     /// Asks as few further replicas as can complete the majority.
     pub(super) fn ask_enough(
         &mut self,
@@ -132,12 +177,18 @@ impl Tally {
     ) {
         for index in 0..self.replicas.len() {
             let (node, status) = self.replicas[index];
-            let is_expected = |other| self.status(other) == Status::Asked || self.has_granted(other);
-            if status == Status::Unasked
-                && cluster_view.is_reachable(node)
-                && self.majority.missing(|other| other == node || is_expected(other))
-                    < self.majority.missing(is_expected)
-            {
+            let is_expected =
+                |other| matches!(self.status(other), Status::Last | Status::Asked | Status::Granted { .. });
+            let is_needed = match status {
+                Status::Last => self.accepted_ballots().next().is_some(),
+                Status::Unasked => {
+                    cluster_view.is_reachable(node)
+                        && self.majority.missing(|other| other == node || is_expected(other))
+                            < self.majority.missing(is_expected)
+                }
+                _ => false,
+            };
+            if is_needed {
                 self.ask(ctx, round, index);
             }
         }
@@ -164,7 +215,7 @@ impl Tally {
     fn ask(&mut self, ctx: &mut StepContext, (target, op): (&Target, OpId), index: usize) {
         self.replicas[index].1 = Status::Asked;
         let (keyspace, key, phase) = (target.entry.id, target.key.clone(), self.phase.clone());
-        let request = AtomicMessage::Request { op, keyspace, key, phase };
+        let request = AtomicMessage::Request { op, keyspace, key, phase, versions: self.versions };
         ctx.send(self.replicas[index].0, Message::Atomic(ctx.plan, request));
     }
 
@@ -178,10 +229,16 @@ impl Tally {
             Vote::Rebuilding => Status::Rebuilding,
             Vote::Unable => Status::Unable,
             Vote::Granted { promised, accepted, state } => {
-                if let Some(Ok(KeyState::Atomic(state))) = state.as_ref().map(codec::state) {
-                    self.states.push(state);
-                }
-                if self.state(accepted).is_some() {
+                let kind = self.states[0].kind();
+                let is_usable = match state.as_ref().map(codec::state) {
+                    Some(Ok(state)) if state.kind() == kind => {
+                        self.states.push(state);
+                        true
+                    }
+                    Some(_) => false,
+                    None => true,
+                };
+                if is_usable && self.states.iter().any(|state| state.ballots().1 == accepted) {
                     Status::Granted { promised, accepted }
                 } else {
                     Status::Unable
@@ -192,9 +249,12 @@ impl Tally {
         None
     }
 
-    /// Returns the state that was accepted in this ballot, if it is known.
+    /// Returns the state that an atomic key accepted in this ballot, if it is known.
     fn state(&self, accepted: Ballot) -> Option<&Acceptor> {
-        self.states.iter().find(|state| state.accepted == accepted)
+        self.states.iter().find_map(|state| match state {
+            KeyState::Atomic(state) if state.accepted == accepted => Some(state),
+            _ => None,
+        })
     }
 
     fn accepted_ballots(&self) -> impl Iterator<Item = Ballot> {
@@ -204,10 +264,13 @@ impl Tally {
         })
     }
 
-    /// Returns the highest accepted state among the votes, once they are a majority.
+    pub(super) fn has_majority(&self) -> bool {
+        self.majority.missing(|node| self.has_granted(node)) == 0
+    }
+
+    /// Returns the highest accepted state of an atomic key among the votes, once they are a majority.
     pub(super) fn highest(&self) -> Option<&Acceptor> {
-        self.majority.check(|node| self.has_granted(node)).ok()?;
-        self.state(self.accepted_ballots().max()?)
+        self.state(self.accepted_ballots().max().filter(|_| self.has_majority())?)
     }
 
     /// Returns the state that a majority has accepted without promising more. No write can be under way behind
@@ -217,9 +280,7 @@ impl Tally {
             return self.highest();
         }
         let holds = |node, ballot| match self.status(node) {
-            Status::Granted { promised, accepted } => {
-                accepted == ballot && (promised == ballot || mutant!(ctx, ReadIgnoresPromise))
-            }
+            Status::Granted { promised, accepted } => accepted == ballot && promised == ballot,
             _ => false,
         };
         let ballot =
@@ -239,23 +300,26 @@ impl Tally {
     /// Returns whether the replicas that have not refused could still be a majority.
     pub(super) fn may_succeed(&self, cluster_view: &ClusterView) -> bool {
         let may_grant = |node| match self.status(node) {
-            Status::Unasked | Status::Asked => cluster_view.is_reachable(node),
+            Status::Unasked | Status::Last | Status::Asked => cluster_view.is_reachable(node),
             Status::Granted { .. } => true,
             Status::Rebuilding | Status::Unable => false,
         };
         self.majority.missing(may_grant) == 0
     }
 
-    /// Returns whether a majority is reachable without the replicas that are being rebuilt.
-    pub(super) fn is_worth_repeating(&self, cluster_view: &ClusterView) -> bool {
-        self.majority
-            .missing(|node| cluster_view.is_reachable(node) && self.status(node) != Status::Rebuilding)
-            == 0
+    /// Returns the error if no majority is reachable without the replicas that are being rebuilt.
+    pub(super) fn lasting_shortfall(&self, cluster_view: &ClusterView) -> Option<Problem> {
+        self.shortfall()?;
+        self.shortfall_of(|node| cluster_view.is_reachable(node) && self.status(node) != Status::Rebuilding)
     }
 
     /// Returns the error for the votes so far, if they are too few.
     pub(super) fn shortfall(&self) -> Option<Problem> {
-        let mut problem = self.majority.check(|node| self.has_granted(node)).err()?;
+        self.shortfall_of(|node| self.has_granted(node))
+    }
+
+    fn shortfall_of(&self, votes: impl Fn(NodeId) -> bool + Copy) -> Option<Problem> {
+        let mut problem = self.majority.check(votes).err()?;
         if let Problem::NotEnoughReplicas { rebuilding, .. } = &mut problem {
             *rebuilding =
                 self.replicas.iter().filter(|(_, status)| *status == Status::Rebuilding).count() as u32;

@@ -141,10 +141,6 @@ impl Write {
             cluster_view.check_clock_for_ttl(ctx)?;
         }
         ctx.counters.writes += 1;
-        // A retry's age does not include its own way here, which has used up part of its timeout.
-        let timeout_ms = request.timeout_ms.unwrap_or(ctx.config.timeout_ms).min(ctx.config.timeout_ms_max);
-        let under_way_ms = timeout_ms.saturating_sub(admitted.deadline.since(ctx.now));
-        let sent_ms = membership.wall_time(ctx.now).0.saturating_sub(under_way_ms);
         let attempt = Attempt::new(request, *request_id, fingerprint);
         Ok(Write {
             content,
@@ -154,7 +150,7 @@ impl Write {
             mark: attempt.mark(),
             until_ms: membership.store_by_ms(request, ctx.now, admitted.deadline),
             may_be_retry: attempt.may_be_retry,
-            first_attempt: attempt.first_sent_at(Millis(sent_ms)),
+            first_attempt: attempt.first_sent_at(cluster_view.sent_at(ctx, request, admitted.deadline)),
             first_ballot: None,
         })
     }

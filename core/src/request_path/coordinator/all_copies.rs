@@ -125,20 +125,17 @@ impl Coordinator {
             let reason = "is damaged, or belongs to another kind of keyspace".to_owned();
             return Err(Problem::InvalidArgument { field: "state", reason });
         }
-        if let Ok(KeyState::Lattice(state)) = codec::outline(&record.head) {
-            if !state.attempts().is_empty() {
-                let reason = "has request marks, which no state in a backup has".to_owned();
-                return Err(Problem::InvalidArgument { field: "state", reason });
-            }
-            if state.has_expiry() {
-                cluster_view.check_lattice_expiry("state")?;
-            }
-        }
-        if cluster_view.metadata_service.catalog().protocol() < Protocol::V9
-            && let Ok(KeyState::Causal(siblings)) = codec::outline(&record.head)
-            && siblings.iter().any(|(_, version)| version.lists_requests())
+        if let Ok(KeyState::Lattice(state)) = codec::outline(&record.head)
+            && !state.attempts().is_empty()
         {
-            let reason = "needs protocol 9; once all nodes are upgraded, run `merganser cluster finalize`";
+            let reason = "has request marks, which no state in a backup has".to_owned();
+            return Err(Problem::InvalidArgument { field: "state", reason });
+        }
+        if cluster_view.metadata_service.catalog().protocol() < Protocol::V11
+            && let Ok(KeyState::Causal(siblings)) = codec::outline(&record.head)
+            && siblings.needs_protocol_11()
+        {
+            let reason = "needs protocol 11; once all nodes are upgraded, run `merganser cluster finalize`";
             return Err(Problem::InvalidArgument { field: "state", reason: reason.into() });
         }
         required.check(cluster_view.reachable(&required.primaries))?;
@@ -231,7 +228,7 @@ impl Coordinator {
             }
             Replies::Stored(replicas) => imported(cluster_view, &admitted, replicas),
         };
-        origin.answer(ctx, cluster_view, outcome);
+        origin.answer(ctx, outcome);
     }
 
     /// Answers an inspection, or asks again if its join is in doubt.
@@ -258,7 +255,7 @@ impl Coordinator {
             }
         }
         let outcome = inspected(ctx, cluster_view, &admitted, copies, joined);
-        admitted.origin.answer(ctx, cluster_view, outcome);
+        admitted.origin.answer(ctx, outcome);
         Ok(())
     }
 
@@ -277,16 +274,16 @@ impl Coordinator {
             ctx.clear_timer(ends_at, Timer::AllCopies(op));
             let origin = admitted.origin;
             if let Err(problem) = self.inspect(ctx, cluster_view, admitted) {
-                origin.refuse(ctx, cluster_view, problem);
+                origin.refuse(ctx, problem);
             }
         }
     }
 
     /// Fails these requests after a plan change, which invalidates their replies. Both are safe to repeat.
-    pub(crate) fn abandon_gatherings(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
+    pub(crate) fn abandon_gatherings(&mut self, ctx: &mut StepContext) {
         for (op, Gathering { admitted, ends_at, .. }) in std::mem::take(&mut self.all_copies) {
             ctx.clear_timer(ends_at, Timer::AllCopies(op));
-            admitted.origin.refuse(ctx, cluster_view, Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+            admitted.origin.refuse(ctx, Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         }
     }
 }

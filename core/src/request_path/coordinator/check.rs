@@ -22,6 +22,9 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
     if request.key.is_empty() {
         return Err(Problem::InvalidArgument { field: "key", reason: "must not be empty".into() });
     }
+    if let Some(session) = &request.session {
+        check_contexts("session", &session.contexts)?;
+    }
     match &request.operation {
         Operation::Scan(_) | Operation::Changes(_) | Operation::GetOutcome(_) | Operation::Inspect => {}
         Operation::FeedRead { query, .. } => check_query(query.as_ref())?,
@@ -29,7 +32,7 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
             limit("state", record.head.len() + record.body.len(), RECORD_BYTES_MAX)?
         }
         Operation::Watch(watch) => check_watch(&request.key, watch)?,
-        Operation::Get { at_least, .. } => check_contexts(at_least)?,
+        Operation::Get { at_least, .. } => check_contexts("at_least", at_least)?,
         Operation::Put { value, content_type, basis, ttl_ms, base, .. } => {
             limit("base", base.as_ref().map_or(0, Bytes::len), VALUE_BYTES_MAX)?;
             limit("value", value.len(), VALUE_BYTES_MAX)?;
@@ -50,7 +53,7 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
         }
         Operation::Query { path, at_least } => {
             limit("path", path.len(), OPERATION_BYTES_MAX)?;
-            check_contexts(at_least)?;
+            check_contexts("at_least", at_least)?;
         }
     }
     Ok(())
@@ -97,10 +100,10 @@ fn check_watch(partition: &[u8], Watch { sort, cursor, wait_ms, query, .. }: &Wa
     scan::check(partition, &Scan { sort: sort.clone(), limit: 1, ..Scan::default() })
 }
 
-fn check_contexts(tokens: &[Bytes]) -> Result<(), Problem> {
+fn check_contexts(field: &'static str, tokens: &[Bytes]) -> Result<(), Problem> {
     if tokens.len() > AT_LEAST_MAX {
         let reason = format!("must be at most {AT_LEAST_MAX} contexts, got {}", tokens.len());
-        return Err(Problem::InvalidArgument { field: "at_least", reason });
+        return Err(Problem::InvalidArgument { field, reason });
     }
     tokens.iter().try_for_each(|token| limit("context", token.len(), CONTEXT_BYTES_MAX))
 }

@@ -144,10 +144,7 @@ impl Coordinator {
         else {
             return self.not_logged(ctx, &resolved);
         };
-        let (mut rows, ttl_ms) = (entry.rows(), entry.ttl_ms(retention_ms, *viewed_at));
-        if mutant!(ctx, FirstPartFirst) {
-            rows.reverse();
-        }
+        let (rows, ttl_ms) = (entry.rows(), entry.ttl_ms(retention_ms, *viewed_at));
         log.spent.1 += rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         // Other readers can rely on an unfinished entry only if its failure is counted as a miss.
         if resolved.waiter == LogWaiter::Nobody {

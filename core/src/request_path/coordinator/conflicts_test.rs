@@ -1,6 +1,5 @@
 use crate::base::id::RequestId;
 use crate::base::key;
-use crate::base::mutant::Mutant;
 use crate::cluster::conflict::{Answer, EntryId, INDEX, LogEntry};
 use crate::model::catalog::{
     Change, DeleteSemantics, KeyspaceEntry, Policy, Settings, WRITE_BACK_DELAY_MS_DEFAULT,
@@ -278,17 +277,14 @@ fn edits_stay_siblings_until_their_merge_is_logged() {
     };
     let stale = put(&mut cluster, "a c", base);
     assert!(matches!(stale, Outcome::Wrote(WriteReply { siblings: 2, merge: None, .. })), "{stale:?}");
-    for (mutant, expected) in [(Some(Mutant::ShowsUnloggedJoin), &["a b c"][..]), (None, &["a b", "a c"])] {
-        cluster.set_mutant(mutant);
-        let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
-        let request = Request::strict("k".into(), "key".into(), Level::All, get);
-        // The second get must not rely on the entry that the first is still writing.
-        let tickets = [cluster.send(0, request.clone()), cluster.send(0, request)];
-        cluster.run_for(15_000);
-        for ticket in tickets {
-            let Some(Outcome::Got(reply)) = cluster.outcomes.remove(&ticket) else { panic!("the get fails") };
-            assert_eq!(values(&reply), expected);
-        }
+    let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+    let request = Request::strict("k".into(), "key".into(), Level::All, get);
+    // The second get must not rely on the entry that the first is still writing.
+    let tickets = [cluster.send(0, request.clone()), cluster.send(0, request)];
+    cluster.run_for(15_000);
+    for ticket in tickets {
+        let Some(Outcome::Got(reply)) = cluster.outcomes.remove(&ticket) else { panic!("the get fails") };
+        assert_eq!(values(&reply), ["a b", "a c"]);
     }
     assert_eq!(open(&mut cluster), ["key"]);
 

@@ -7,11 +7,11 @@
 use super::ranking::{Peer, Routing, SlowNodes};
 use super::{Action, Coordinator};
 use crate::base::id::{Millis, NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::base::record::Durability;
 use crate::base::ring::PlanVersion;
 use crate::model::catalog::Protocol;
-use crate::model::request::{Acks, Outcome, Problem, Request};
+use crate::model::request::{AT_LEAST_MAX, Acks, Operation, Outcome, Problem, Request};
+use crate::model::target::Target;
 use crate::protocol::message::Message;
 use crate::request_path::admitted::Admitted;
 use crate::request_path::class::{Class, Coordinators};
@@ -67,6 +67,17 @@ fn is_fault_of_node(outcome: &Outcome) -> bool {
     )
 }
 
+/// Removes a request's session, which a peer may be unable to decode. A read still requires its valid contexts.
+fn move_session_to_at_least(cluster_view: &ClusterView, target: &Target, request: &mut Request) {
+    if let Some(session) = request.session.take()
+        && let Operation::Get { at_least, .. } | Operation::Query { at_least, .. } = &mut request.operation
+    {
+        let is_valid = |token: &_| cluster_view.verify_context_token(target, token).is_ok();
+        at_least.extend(session.contexts.into_iter().rev().filter(is_valid));
+        at_least.truncate(AT_LEAST_MAX);
+    }
+}
+
 impl Forwarding {
     /// Records that the request has failed. Returns whether that took so long that its coordinator is avoided.
     fn note_failure(&self, now: Millis, slow_nodes: &mut SlowNodes) -> bool {
@@ -111,15 +122,13 @@ impl Coordinator {
             Some(store_by_ms) => IfHung::FailAfter(store_by_ms),
             None => IfHung::Wait,
         };
+        if cluster_view.metadata_service.catalog().protocol() < Protocol::V11 {
+            move_session_to_at_least(cluster_view, &admitted.target, &mut request);
+        }
         request.until = peer.until.filter(|_| is_write);
-        if let (Some(store_by_ms), Some(until)) = (request.store_by_ms.take(), &mut request.until) {
+        if let (Some(store_by_ms), Some(until)) = (request.store_by_ms.take(), request.until) {
             let earlier_by_ms = membership.running_ms_at(ctx.now, deadline).saturating_sub(store_by_ms);
-            let at_peer_ms = until.running_ms.saturating_sub(earlier_by_ms);
-            if cluster_view.speaks(peer.node, Protocol::V9) {
-                request.store_by_ms = Some(at_peer_ms);
-            } else {
-                until.running_ms = at_peer_ms;
-            }
+            request.store_by_ms = Some(until.running_ms.saturating_sub(earlier_by_ms));
         }
         if !is_write {
             // The coordinator must time out before this node does. Only it knows how many replicas replied, and
@@ -162,12 +171,19 @@ impl Coordinator {
         plan: PlanVersion,
         request: Request,
     ) {
-        if self.forwarded_here.is_first(node, op) || mutant!(ctx, RepeatedForwardIsDone) {
+        if self.forwarded_here.is_first(node, op) {
             let is_early = cluster_view.metadata_service.awaits_plugin_of(&request.keyspace);
             self.begin(
                 ctx,
                 cluster_view,
-                Origin::Peer { node, op, is_behind: plan < ctx.plan, is_early, cost: None },
+                Origin::Peer {
+                    node,
+                    op,
+                    is_behind: plan < ctx.plan,
+                    is_early,
+                    was_proposed: false,
+                    cost: None,
+                },
                 request,
             );
         }
@@ -263,6 +279,11 @@ impl Coordinator {
         for (op, problem) in lost {
             self.on_forward_reply(ctx, cluster_view, op, Outcome::Failed(problem));
         }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn avoid(&mut self, node: NodeId, now: Millis) {
+        self.slow_nodes.avoid(node, now);
     }
 
     /// Returns the number of requests that wait for other nodes, apart from long polls.

@@ -27,11 +27,10 @@ mod scan;
 mod watch;
 
 use crate::base::id::{Millis, NodeId, OpId};
-use crate::base::key;
 use crate::base::mutant::mutant;
-use crate::base::ring::ReplicationFactor;
+use crate::base::ring::{Datacenter, ReplicationFactor};
 use crate::cluster::conflict::EntryId;
-use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::hot_keys::{HotKeyView, HotKeys};
 use crate::model::plugin::{PluginAnswer, World};
 use crate::model::quorum::{Count, Need, Scope};
@@ -45,6 +44,7 @@ use crate::model::version::Context;
 use crate::request_path::admitted::{Admitted, Goal, PreReadResult};
 use crate::request_path::class::{Class, FlowKind};
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::coverage::{self, Coverage, SessionWrites};
 use crate::request_path::origin::Origin;
 use crate::runtime::step::load;
 use crate::runtime::step::{Actions, StepContext};
@@ -58,8 +58,8 @@ const RETRY_AFTER_MS: u32 = 100;
 
 /// Follow-up actions that the node performs for the coordinator.
 pub(crate) enum Action {
-    /// Read a key until its state covers `at_least`. Reads of a hot key may share a result.
-    Read { admitted: Admitted, goal: Goal, at_least: Context, is_hot: bool },
+    /// Read a key until its state has this coverage. Reads of a hot key may share a result.
+    Read { admitted: Admitted, goal: Goal, coverage: Coverage, is_hot: bool },
     /// Read a key for the change feed, including these of its primaries.
     ReadDurable { admitted: Admitted, goal: Goal, loggers: Vec<NodeId> },
     /// Write a key.
@@ -159,7 +159,6 @@ impl Coordinator {
             return self.follow_feed(ctx, cluster_view, origin, entry, changes, deadline);
         }
         if let (Operation::Put { base, .. }, 0) = (&mut request.operation, entry.settings.ancestors) {
-            // Only clusters of protocol 5 have ancestors, so no earlier release is forwarded a base.
             *base = None;
         }
         if let Operation::Put { merge, basis, .. } = &mut request.operation
@@ -181,34 +180,38 @@ impl Coordinator {
             }
             *merge = MergeOptions::default();
         }
-        if let Operation::Apply { options, .. } = &mut request.operation {
-            options.restrict_to(cluster_view.metadata_service.catalog().protocol())?;
+        if let Operation::Put { merge, .. } = &mut request.operation {
+            // A node of the last release could not decode this.
+            merge.has_test &= cluster_view.metadata_service.runs_paxos(entry.settings.policy.kind());
         }
-        if cluster_view.metadata_service.catalog().protocol() < Protocol::V7 {
-            request.level = request.level.in_one_datacenter();
+        let class = Class::of(cluster_view, &entry, &request);
+        if let (true, Origin::Peer { node, .. }) = (class.is_checked(), origin) {
+            request.entry.get_or_insert(node);
         }
-        check_local_level(cluster_view, &entry, request.level)?;
+        // The proposer of a checked write may be in another datacenter, even if the client's has copies.
+        let home = request.entry.and_then(|node| cluster_view.ring.datacenter_of(node));
+        check_local_level(cluster_view, &entry, request.level, home)?;
         let mut need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
         if entry.settings.policy == Policy::Atomic {
             need = atomic::need(&entry.settings, &request, need)?;
         }
-        if matches!(origin, Origin::Peer { node, .. } if cluster_view.is_remote(node))
-            && need.scope == Scope::Local
-            && request.operation.is_write()
-            && cluster_view.metadata_service.replica_map(&entry).next_factor().is_some()
+        if let (Scope::Local, true, Origin::Peer { node, .. }) =
+            (need.scope, request.operation.is_write(), origin)
         {
-            // The change may hand this client to another datacenter, where its next read must find the write.
-            need.scope = Scope::Each;
-        }
-        if !key::parts(&request.key).1.is_empty() && has_pre_v4_member(cluster_view) {
-            let reason = "a member runs an earlier release that does not support sort keys; upgrade it first";
-            return Err(Problem::InvalidArgument { field: "sort_key", reason: reason.into() });
+            let (present, next) = cluster_view.metadata_service.replica_map(&entry).factors();
+            let lacks_copies = match home {
+                Some(home) => next.iter().chain([present]).any(|factor| factor.copies_in(home) == 0),
+                None => cluster_view.is_remote(node),
+            };
+            if lacks_copies && next.is_some() {
+                // The change may hand this client to another datacenter, where its next read must find the write.
+                need.scope = Scope::Each;
+            } else if let Some(entry) = request.entry {
+                need.scope = Scope::LocalTo(entry);
+            }
         }
         if let Operation::Scan(scan) = request.operation {
-            if matches!(origin, Origin::Feed { .. })
-                && entry.settings.policy != Policy::Atomic
-                && !mutant!(ctx, FeedListsMajority)
-            {
+            if matches!(origin, Origin::Feed { .. }) && entry.settings.policy != Policy::Atomic {
                 // The consumer is past the entries of all replicas, so it must see a state that only one holds.
                 need.count = Count::All;
             }
@@ -242,17 +245,17 @@ impl Coordinator {
             Operation::Import { record } => return self.import(ctx, cluster_view, admitted, record),
             _ => {}
         }
-        let class = Class::of(cluster_view, &admitted.target.entry, &request);
-        match best_coordinator(ctx, cluster_view, &self.slow_nodes, &admitted, &request, class, routing)? {
+        let of_round =
+            if class.is_checked() { Some(ranking::for_round(cluster_view, &admitted)?) } else { None };
+        let routed = of_round.as_ref().unwrap_or(&admitted);
+        match best_coordinator(ctx, cluster_view, &self.slow_nodes, routed, &request, class, routing)? {
             Some(peer)
                 if !peer.is_optional
                     || request.operation.is_write()
                     || routing == Routing::ToProposer
                     || ranking::only_others_can_merge(cluster_view, &admitted) =>
             {
-                // Earlier releases cannot decode this flag.
-                request.may_be_retry &= cluster_view.speaks(peer.node, Protocol::V8);
-                self.forward(ctx, cluster_view, &admitted, request, class, peer);
+                self.forward(ctx, cluster_view, routed, request, class, peer);
                 Ok(())
             }
             peer => self.admit(ctx, cluster_view, admitted, request, class, peer.is_some()),
@@ -271,7 +274,7 @@ impl Coordinator {
     ) -> Result<(), Problem> {
         let target = &admitted.target;
         debug_assert!(
-            admitted.sloppy || admitted.required.primaries.contains(&ctx.config.node),
+            admitted.sloppy || class.is_checked() || admitted.required.primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict request"
         );
         let is_internal = matches!(admitted.origin, Origin::Watch { .. } | Origin::Collection)
@@ -315,17 +318,16 @@ impl Coordinator {
         };
         let mut at_least = Context::default();
         for token in tokens.iter().filter(|_| !mutant!(ctx, SessionIgnored)) {
-            let context = cluster_view.verify_context_token(target, token)?;
-            at_least.seen.join(&context.required());
-            at_least.stamp = at_least.stamp.max(context.stamp);
+            coverage::require(&mut at_least, &cluster_view.verify_context_token(target, token)?);
         }
+        let session = request.session.map(|session| SessionWrites::of(cluster_view, target, &session));
         if matches!(goal, Goal::Query { .. }) && flow != FlowKind::Lattice {
             let reason = "queries need a lattice keyspace with a replicated type".to_owned();
             return Err(Problem::InvalidArgument { field: "path", reason });
         }
         let is_hot =
             !is_internal && self.hot_keys.is_read_often(ctx.now, target, ctx.config.shared_reads_per_s);
-        self.actions.push(Action::Read { admitted, goal, at_least, is_hot });
+        self.actions.push(Action::Read { admitted, goal, coverage: Coverage { at_least, session }, is_hot });
         Ok(())
     }
 
@@ -343,7 +345,7 @@ impl Coordinator {
         if let Origin::Feed { request, place } = origin {
             return self.on_feed_read(ctx, cluster_view, request, place, outcome);
         }
-        let Origin::Scan { page, place } = origin else { return origin.answer(ctx, cluster_view, outcome) };
+        let Origin::Scan { page, place } = origin else { return origin.answer(ctx, outcome) };
         ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
         self.on_item_outcome(ctx, cluster_view, page, place, outcome);
     }
@@ -411,12 +413,17 @@ fn check_answers_queries(
 }
 
 /// Refuses an explicit local level unless this node's datacenter has copies of the keyspace, and keeps them.
-fn check_local_level(cluster_view: &ClusterView, entry: &KeyspaceEntry, level: Level) -> Result<(), Problem> {
+fn check_local_level(
+    cluster_view: &ClusterView,
+    entry: &KeyspaceEntry,
+    level: Level,
+    home: Option<Datacenter>,
+) -> Result<(), Problem> {
     if !matches!(level, Level::LocalOne | Level::LocalQuorum) {
         return Ok(());
     }
-    let (own, (present, next)) =
-        (cluster_view.membership.datacenter(), cluster_view.metadata_service.replica_map(entry).factors());
+    let own = home.unwrap_or_else(|| cluster_view.membership.datacenter());
+    let (present, next) = cluster_view.metadata_service.replica_map(entry).factors();
     let Some(lacking) = next.iter().chain([present]).find(|factor| factor.copies_in(own) == 0) else {
         return Ok(());
     };
@@ -454,10 +461,4 @@ fn check_restore(
         }
         (true, _) => Err(Problem::UnknownKeyspace { keyspace: entry.name.clone() }),
     }
-}
-
-/// Returns whether this node or a connected peer does not support protocol version 4.
-fn has_pre_v4_member(cluster_view: &ClusterView) -> bool {
-    cluster_view.config.protocol < Protocol::V4
-        || cluster_view.membership.linked().any(|node| !cluster_view.speaks_v4(node))
 }

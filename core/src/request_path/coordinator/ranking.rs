@@ -3,7 +3,7 @@
 use crate::base::id::{Millis, NodeId};
 use crate::base::uptime::Uptime;
 use crate::cluster::membership::{HUNG_AFTER_MS, MemberState};
-use crate::model::quorum::Requirement;
+use crate::model::quorum::{Count, Requirement, Scope};
 use crate::model::request::{Problem, Request};
 use crate::request_path::admitted::Admitted;
 use crate::request_path::class::{Class, Coordinators};
@@ -91,7 +91,9 @@ pub(super) fn best_coordinator(
     let has_timed_out = has_left_first_primary(ctx, cluster_view, admitted, request);
     let prefers_first = class.coordinators != Coordinators::Any && routing != Routing::AnyPrimary;
     let is_hindered = membership.is_hung(own) || only_others_can_merge(cluster_view, admitted);
-    let may_pass_on = (prefers_first && !has_timed_out) || (is_hindered && routing != Routing::AnyPrimary);
+    // Late retries must agree on the next proposer. Several would outbid each other, and so make more retries late.
+    let may_take_over = has_timed_out && class.coordinators != Coordinators::One;
+    let may_pass_on = (prefers_first && !may_take_over) || (is_hindered && routing != Routing::AnyPrimary);
     if is_able && !(is_for_client && may_pass_on) {
         return Ok(None);
     }
@@ -115,10 +117,7 @@ pub(super) fn best_coordinator(
         if node == own && is_able {
             return Ok(None);
         }
-        if node == own
-            || !cluster_view.is_reachable(node)
-            || !cluster_view.speaks(node, request.operation.protocol())
-        {
+        if node == own || !cluster_view.is_reachable(node) {
             continue;
         }
         // A member must be able to reject a write that was delayed past its deadline.
@@ -128,6 +127,15 @@ pub(super) fn best_coordinator(
         }
     }
     Err(nobody)
+}
+
+/// Returns what the round of a checked write needs, which decides its coordinator. Fails if its commit could not
+/// reach enough replicas.
+pub(super) fn for_round(cluster_view: &ClusterView, admitted: &Admitted) -> Result<Admitted, Problem> {
+    own_role(cluster_view, admitted, true)?;
+    let (need, target) = (Count::Majority.within(Scope::Global), admitted.target.clone());
+    let required = cluster_view.requirement(&target, need);
+    Ok(Admitted { target, need, sloppy: false, required, ..*admitted })
 }
 
 /// Returns whether this node lacks the key's plugin, and a primary of its datacenter can take over.

@@ -12,7 +12,6 @@
 
 use super::{Awaits, Read, Reads};
 use crate::base::id::{NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
 use crate::model::request::Problem;
 use crate::protocol::event::Record;
@@ -93,9 +92,8 @@ impl Reads {
         cluster_view: &ClusterView,
         admitted: Admitted,
         goal: Goal,
-        mut loggers: Vec<NodeId>,
+        loggers: Vec<NodeId>,
     ) {
-        loggers.retain(|_| !mutant!(ctx, FeedSkipsLogger));
         let mut read = Read::new(ctx, cluster_view, admitted, goal);
         read.durable = Some(Box::new(Durable { loggers, moving_loggers: Vec::new(), holders: Vec::new() }));
         self.start_or_coalesce(ctx, read, false);
@@ -111,7 +109,7 @@ impl Reads {
         record: &Record,
     ) -> bool {
         let Some(read) = self.reads.get_mut(&op) else { return false };
-        let Some(durable) = read.durable.as_mut().filter(|_| !mutant!(ctx, FeedDeliversMinority)) else {
+        let Some(durable) = read.durable.as_mut() else {
             return false;
         };
         let digest = Some(read.merged.digest());

@@ -103,6 +103,7 @@ impl Reads {
             Err(reason) if !read.is_orphaned => return self.fail(ctx, op, Problem::Storage { reason }),
             state => state,
         };
+        let state = state.map(KeyState::without_consensus);
         let slot = (read.target.entry.id, read.target.token.slot());
         let counts = !read.began_incomplete && cluster_view.has_complete_data(slot, read.is_local);
         let answer = match &state {
@@ -195,8 +196,8 @@ impl Reads {
         }
     }
 
-    /// Continues once R replicas have replied. If their state does not cover `at_least`, asks all reachable
-    /// replicas.
+    /// Continues once R replicas have replied. If their state does not cover `at_least` and the session, asks all
+    /// reachable replicas.
     fn on_quorum_met(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(read) = self.reads.get_mut(&op) else { return };
         if read.unread_loggers().next().is_some() {
@@ -211,7 +212,8 @@ impl Reads {
         read.exclude_collected(cluster_view.gc_markers);
         if !read.is_caught_up() {
             read.quorum.retain_candidates(|node| cluster_view.is_reachable(*node));
-            if read.quorum.tracker.is_sloppy() {
+            let lacks_context = !read.at_least.is_within(&read.merged);
+            if (lacks_context && read.quorum.tracker.is_sloppy()) || read.session_needs_hints(cluster_view) {
                 // A fallback replica may hold the missing write as a hint. It is asked only now, so that it
                 // cannot displace a primary in the quorum.
                 let fallbacks = cluster_view.reachable_fallbacks(&read.target, &read.quorum.primaries);
@@ -222,6 +224,11 @@ impl Reads {
             }
             if !read.quorum.is_exhausted() {
                 return;
+            }
+            if read.must_search_again(cluster_view) {
+                let required = cluster_view.requirement(&read.target, read.need);
+                let Some(read) = self.reads.remove(&op) else { return };
+                return self.restart(ctx, op, read, required);
             }
         }
         read.viewed_at = cluster_view.membership.wall_time(ctx.now);
@@ -237,7 +244,8 @@ impl Reads {
                 }
                 Err(problem) => {
                     // A write would use what its failed pre-read has found.
-                    read.quorum = quorum_of(ctx.config.node, required, read.quorum.tracker.is_sloppy());
+                    read.quorum =
+                        quorum_of(ctx.config.node, &read.goal, required, read.quorum.tracker.is_sloppy());
                     read.merged = KeyState::empty(read.merged.kind());
                     return self.fail(ctx, op, problem);
                 }
@@ -349,7 +357,7 @@ impl Read {
             ReadAnswer::Same => self.quorum.digest_of(own),
             ReadAnswer::State(None) | ReadAnswer::Rebuilding(None) => Some(KeyState::empty(kind).digest()),
             ReadAnswer::State(Some(record)) | ReadAnswer::Rebuilding(Some(record)) => {
-                match codec::state(&record) {
+                match codec::state(&record).map(KeyState::without_consensus) {
                     Ok(state) if state.kind() == kind => {
                         return (holds(state.digest()), self.merged.sync(&state));
                     }
@@ -367,18 +375,19 @@ impl Read {
         self.merged.is_live(self.viewed_at) || matches!(self.goal, Goal::PreRead { .. })
     }
 
-    /// Removes garbage collected writes from `at_least`, because no replica holds them any more. Unless the
-    /// whole key was removed, a client must see what replaced them, which only a complete copy is sure to hold.
+    /// Stops requiring garbage collected writes, because no replica holds them any more. The complete primary that a
+    /// client's read includes has whatever replaced them.
     fn exclude_collected(&mut self, gc_markers: &GcMarkers) {
-        let is_for_write = matches!(self.goal, Goal::PreRead { .. });
-        if !self.at_least.is_empty()
-            && (self.quorum.complete_copies > 0 || is_for_write || gc_markers.is_reaped(&self.target))
-            && let Some(left) = gc_markers.collected_dots(&self.target.storage_key)
-        {
-            self.at_least.seen = self.at_least.seen.minus(&left);
-            if gc_markers.is_collected(&self.target) {
-                let buried = gc_markers.collected_stamp(&self.target);
-                self.at_least.stamp = self.at_least.stamp.filter(|stamp| *stamp > buried);
+        let of_session = self.session.as_mut().map(|session| &mut session.context);
+        for required in of_session.into_iter().chain([&mut self.at_least]) {
+            if !required.is_empty()
+                && let Some(left) = gc_markers.collected_dots(&self.target.storage_key)
+            {
+                required.seen = required.seen.minus(&left);
+                if gc_markers.is_collected(&self.target) {
+                    let buried = gc_markers.collected_stamp(&self.target);
+                    required.stamp = required.stamp.filter(|stamp| *stamp > buried);
+                }
             }
         }
     }

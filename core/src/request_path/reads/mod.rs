@@ -18,13 +18,13 @@ mod reads_test;
 mod recheck_test;
 mod repair;
 mod reply;
+mod session;
 #[cfg(test)]
 mod session_test;
 mod view_cache;
 mod waiters;
 
 use crate::base::id::{Dot, Millis, NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::read::ReadQuorum;
 use crate::model::quorum::{Need, QuorumTracker, Requirement};
@@ -34,6 +34,7 @@ use crate::model::version::{Context, DotSet, FIRST_ATTEMPTS, KeyState, Stamp};
 use crate::protocol::event::Record;
 use crate::request_path::admitted::{Admitted, Goal, PreReadResult, Resolved};
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::coverage::{Coverage, SessionWrites};
 use crate::request_path::origin::Origin;
 use crate::request_path::recheck::Recheck;
 use crate::runtime::step::{Actions, Component, StepContext, Tasks, Timer};
@@ -105,6 +106,9 @@ struct Read {
     goal: Goal,
     /// The context that the merged state must cover.
     at_least: Context,
+    session: Option<Box<SessionWrites>>,
+    /// How often all replicas, including fallback replicas, have answered without the session's writes.
+    full_searches: u8,
     quorum: ReadQuorum,
     need: Need,
     /// Whether the keyspace spans datacenters, and the read counts only one of them. Set when the read starts.
@@ -149,27 +153,23 @@ enum Awaits {
 
 impl Read {
     fn new(ctx: &mut StepContext, cluster_view: &ClusterView, admitted: Admitted, goal: Goal) -> Read {
-        let Admitted { origin, target, need, sloppy, deadline, mut required } = admitted;
+        let Admitted { origin, target, need, sloppy, deadline, required } = admitted;
         let is_orphaned = !sloppy && !required.primaries.contains(&ctx.config.node);
         debug_assert!(
             !is_orphaned || matches!(goal, Goal::PreRead { .. }),
             "only a primary begins a strict read, except for a write whose key has moved meanwhile"
         );
         ctx.counters.reads += 1;
-        if mutant!(ctx, JoinerAnswersReads)
-            && let Some((other, _)) = cluster_view.replica_map(&target).other_set(target.token)
-            && other.primaries().contains(&ctx.config.node)
-        {
-            required = need.among(other, cluster_view.membership.datacenter());
-        }
         Read {
             waiters: vec![Waiter { origin, deadline }],
             route: None,
             merged: KeyState::empty(target.entry.settings.policy.kind()),
             target,
+            quorum: quorum_of(ctx.config.node, &goal, required, sloppy),
             goal,
             at_least: Context::default(),
-            quorum: quorum_of(ctx.config.node, required, sloppy),
+            session: None,
+            full_searches: 0,
             is_local: false,
             began_incomplete: false,
             need,
@@ -185,14 +185,18 @@ impl Read {
         }
     }
 
-    /// Returns whether the merged state covers `at_least`.
+    /// Returns whether the merged state covers `at_least`, and what still exists of the session's writes.
     fn is_caught_up(&self) -> bool {
-        self.at_least.is_within(&self.merged)
+        self.at_least.is_within(&self.merged) && self.awaited_session().is_none()
     }
 
     /// Returns the error that lists the required writes that were not found.
     fn stale(&self) -> Problem {
-        let missing = self.at_least.seen.minus(&self.merged.seen()).without(&[FIRST_ATTEMPTS]);
+        let mut required = self.at_least.seen.clone();
+        if let Some(session) = self.awaited_session() {
+            required.join(&session.context.seen);
+        }
+        let missing = required.minus(&self.merged.seen()).without(&[FIRST_ATTEMPTS]);
         let last = missing.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto });
         Problem::Stale { missing: last.take(MISSING_NAMED_MAX).collect() }
     }
@@ -222,8 +226,11 @@ impl Read {
     }
 }
 
-fn quorum_of(own: NodeId, required: Requirement, sloppy: bool) -> ReadQuorum {
-    ReadQuorum::new(own, required.primaries.clone(), QuorumTracker::of(required, None, sloppy))
+fn quorum_of(own: NodeId, goal: &Goal, required: Requirement, sloppy: bool) -> ReadQuorum {
+    let (primaries, tracker) = (required.primaries.clone(), QuorumTracker::of(required, None, sloppy));
+    // A write decides for itself what it needs of its read.
+    let tracker = if matches!(goal, Goal::PreRead { .. }) { tracker } else { tracker.with_primary() };
+    ReadQuorum::new(own, primaries, tracker)
 }
 
 impl Reads {
@@ -234,7 +241,7 @@ impl Reads {
         cluster_view: &ClusterView,
         admitted: Admitted,
         goal: Goal,
-        at_least: Context,
+        coverage: Coverage,
         is_hot: bool,
     ) {
         debug_assert!(
@@ -242,7 +249,7 @@ impl Reads {
             "only clients share a read"
         );
         let mut read = Read::new(ctx, cluster_view, admitted, goal);
-        read.at_least = at_least;
+        (read.at_least, read.session) = (coverage.at_least, coverage.session);
         self.start_or_coalesce(ctx, read, is_hot);
     }
 
@@ -277,7 +284,7 @@ impl Reads {
 
     /// Discards a read's replies. It keeps its deadline but gets a new id, so that replies in flight are ignored.
     fn restart(&mut self, ctx: &mut StepContext, mut op: OpId, mut read: Box<Read>, required: Requirement) {
-        read.quorum = quorum_of(ctx.config.node, required, read.quorum.tracker.is_sloppy());
+        read.quorum = quorum_of(ctx.config.node, &read.goal, required, read.quorum.tracker.is_sloppy());
         if std::mem::replace(&mut read.awaits, Awaits::Start) != Awaits::Start {
             let former = std::mem::replace(&mut op, ctx.op());
             read.hedge_at.take().into_iter().for_each(|at| ctx.clear_timer(at, Timer::Hedge(former)));

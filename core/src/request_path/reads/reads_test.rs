@@ -20,7 +20,10 @@ fn request(level: Level, operation: Operation) -> Request {
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        lead_ms: None,
         store_by_ms: None,
+        entry: None,
+        session: None,
         operation,
     }
 }
@@ -215,8 +218,33 @@ fn a_session_with_retired_dots_is_served_by_a_primary_and_not_by_an_empty_fallba
             "{policy:?}: {outcome:?}"
         );
         primaries.iter().for_each(|node| cluster.crash(*node, true));
-        let stale = Problem::Stale { missing: vec![first.dot] };
-        assert_eq!(cluster.call(fallback, get), Outcome::Failed(stale), "{policy:?}");
+        let no_primary = Problem::NotEnoughReplicas { needed: 1, reachable: 0, rebuilding: 0 };
+        assert_eq!(cluster.call(fallback, get), Outcome::Failed(no_primary), "{policy:?}");
+    }
+}
+
+#[test]
+fn fallback_replicas_take_writes_but_answer_no_read_without_a_primary() {
+    for policy in [Policy::Siblings, Policy::Lww, Policy::Lattice(named("join"))] {
+        let mut cluster = Cluster::new(5);
+        cluster.keyspace("k", policy.clone());
+        let stored = cluster.wrote(0, Level::All, "stored", Basis::Blind);
+        let primaries = Vec::from_iter(stored.acks.replicas.iter().map(|id| cluster.index(*id)));
+        let fallback = (0..5).find(|node| !primaries.contains(node)).unwrap();
+        let sloppy =
+            |operation| Request { sloppiness: Sloppiness::Sloppy, ..request(Level::Quorum, operation) };
+        let get = Operation::Get { want: Want::Resolved, at_least: Vec::new() };
+        primaries[1..].iter().for_each(|node| cluster.crash(*node, true));
+        let outcome = cluster.call(fallback, sloppy(get.clone()));
+        assert!(matches!(&outcome, Outcome::Got(reply) if values(reply) == ["stored"]), "{outcome:?}");
+
+        cluster.crash(primaries[0], true);
+        let no_primary =
+            Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 0, rebuilding: 0 });
+        for read in [get, Operation::GetOutcome(WriteId::Dot(stored.dot))] {
+            assert_eq!(cluster.call(fallback, sloppy(read)), no_primary, "{policy:?}");
+        }
+        assert!(matches!(cluster.call(fallback, sloppy(put(1))), Outcome::Wrote(_)), "{policy:?}");
     }
 }
 

@@ -8,9 +8,8 @@
 
 use super::{Action, Awaits, Read, Reads, Task, view_cache};
 use crate::base::id::{OpId, Ticket};
-use crate::base::mutant::{MutantSource, mutant};
+use crate::base::mutant::mutant;
 use crate::cluster::view::{self, View, ViewStep};
-use crate::model::catalog::Protocol;
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{
     GetReply, Outcome, OutcomeReply, Presence, Problem, QueryReply, Resolution, SiblingView, Want,
@@ -53,7 +52,7 @@ impl Reads {
             }
             Goal::Get(Want::State) => {
                 let Some(read) = self.finish(ctx, op) else { return };
-                let state = read.merged.for_backup(ctx.active_mutant());
+                let state = read.merged.for_backup();
                 let View { presence, siblings, resolution } = view::of_state(&state, read.viewed_at);
                 let (context, acks) = (Bytes::new(), read.quorum.tracker.into_acks());
                 return self.answer(
@@ -76,10 +75,7 @@ impl Reads {
             }
             Goal::WriteBack { ref gone } => {
                 let missing = match &*read.live() {
-                    KeyState::Causal(live)
-                        if read.target.entry.settings.merge_at_write
-                            && !mutant!(ctx, AwaitsCollectedWrites) =>
-                    {
+                    KeyState::Causal(live) if read.target.entry.settings.merge_at_write => {
                         live.missing_original()
                     }
                     _ => None,
@@ -127,7 +123,7 @@ impl Reads {
             (&mut call, read.target.entry.settings.ancestors)
             && let KeyState::Causal(state) = live.as_ref()
         {
-            *bases = three_way::bases(&read.target.entry.settings, state, siblings, ctx.active_mutant());
+            *bases = three_way::bases(&read.target.entry.settings, state, siblings);
             ctx.counters.bases += bases.len() as u64;
             ctx.counters.bases_lost += bases.iter().filter(|base| base.is_lost()).count() as u64;
         }
@@ -148,17 +144,11 @@ impl Reads {
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         ticket: Ticket,
-        mut answer: PluginAnswer,
+        answer: PluginAnswer,
     ) {
         let Some(Task(op)) = self.tasks.remove(ticket) else { return };
         if let Some(report) = answer.report() {
             count_report(ctx, report);
-        }
-        // Earlier releases cannot decode a reply or a log entry that has a report.
-        if let PluginAnswer::Keep { report, .. } = &mut answer
-            && cluster_view.metadata_service.catalog().protocol() < Protocol::V8
-        {
-            *report = None;
         }
         self.view_done(ctx, cluster_view, op, answer);
     }
@@ -219,7 +209,7 @@ impl Reads {
             (Goal::PreRead { .. } | Goal::Outcome(_), _) => {}
             (Goal::Get(_), _) => {
                 let view = view::with_plugin_result(&read.target.entry, &read.live(), answer.clone());
-                let must_wait = view.must_await_log(&read.target.entry) && !mutant!(ctx, ShowsUnloggedJoin);
+                let must_wait = view.must_await_log(&read.target.entry);
                 if !must_wait || read.awaits == Awaits::Log {
                     return self.reply_to_get(ctx, cluster_view, op, view, Some(answer));
                 }
@@ -283,9 +273,7 @@ impl Reads {
                 self.actions.push(Action::Recheck(read.target.storage_key.clone(), at));
             }
         }
-        if read.awaits != Awaits::Log
-            && view.must_be_logged(&read.target.entry, &read.merged, read.viewed_at)
-            && !mutant!(ctx, LogsOnlyWriteBack)
+        if read.awaits != Awaits::Log && view.must_be_logged(&read.target.entry, &read.merged, read.viewed_at)
         {
             let read = read.clone().into_pre_read_result();
             self.actions.push(Action::Log(Box::new(Resolved { read, answer, waiter: LogWaiter::Nobody })));
@@ -302,8 +290,12 @@ impl Reads {
         {
             self.actions.push(Action::Shown(shown, value.clone()));
         }
-        let context =
-            cluster_view.context_token(&read.target, &Context::of_state(&read.merged, read.viewed_at, shown));
+        let mut context = Context::of_state(&read.merged, read.viewed_at, shown);
+        if siblings.is_empty() && !context.saw_no_value() {
+            // The policy has let a delete win over stored values, so the client's next put creates the key.
+            context.created = cluster_view.creation_after(&read.target, context.created, read.viewed_at);
+        }
+        let context = cluster_view.context_token(&read.target, &context);
         let acks = read.quorum.tracker.into_acks();
         self.answer(&read.waiters, Outcome::Got(GetReply { presence, siblings, context, resolution, acks }));
     }

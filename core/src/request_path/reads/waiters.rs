@@ -12,6 +12,7 @@ use crate::model::request::{Outcome, Problem};
 use crate::model::version::Context;
 use crate::request_path::admitted::Goal;
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::coverage::SessionWrites;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
@@ -24,6 +25,7 @@ pub(super) struct Route {
     sloppy: bool,
     goal: Goal,
     at_least: Context,
+    session: Option<Box<SessionWrites>>,
 }
 
 /// A client that waits for a read.
@@ -43,6 +45,7 @@ impl Reads {
             sloppy: read.quorum.tracker.is_sloppy(),
             goal: read.goal.clone(),
             at_least: read.at_least.clone(),
+            session: read.session.clone(),
         });
         let joins_flying = mutant!(ctx, ReadJoinsRunningFlight);
         match read

@@ -4,7 +4,6 @@
 
 use super::{Batch, Completion, Job, Neighbours, PeerState, Replica};
 use crate::base::id::{NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::model::target::Target;
 use crate::model::version::{KeyState, Register, codec};
 use crate::protocol::message::{Message, Refusal};
@@ -51,18 +50,14 @@ impl Replica {
         };
         let (ops, kept) = components.keep_hints(ctx, &of, &[primary], &record).ok_or(Refusal::HintsFull)?;
         match &state {
-            KeyState::Lww(Register { winner: Some((dot, _)) }) => {
+            KeyState::Lww(Register { winner: Some((dot, _)), .. }) => {
                 components.membership().observe_dot(ctx, *dot)
             }
             KeyState::Lww(_) => {}
             _ => components.membership().observe_all(ctx, &state.seen()),
         }
         let mut batch = Batch::of_hints(kept);
-        if !mutant!(ctx, HintCountedBeforeDurable) {
-            batch.completions.push(Completion::Peer { to: sent.from, op });
-        } else {
-            ctx.send(sent.from, Message::Replicated { plan: ctx.plan, op, result: Ok(()) });
-        }
+        batch.completions.push(Completion::Peer { to: sent.from, op });
         self.send_to_disk(ctx, batch, ops, of.entry.settings.durability);
         Ok(())
     }

@@ -34,7 +34,7 @@ impl ActiveKey {
     fn replaces_all(&self, components: &impl Neighbours, stored: &Siblings) -> bool {
         match self.jobs.first() {
             Some(Job::Sync { state: KeyState::Causal(incoming), .. }) => incoming.supersedes_all(stored),
-            Some(Job::Write(op)) => components.replaces_all(*op, stored),
+            Some(Job::Write(op)) => !stored.has_open_proposal() && components.replaces_all(*op, stored),
             _ => false,
         }
     }
@@ -119,9 +119,8 @@ impl Replica {
         let slot = (storage_key::keyspace_of(&key), storage_key::slot_at(&key));
         let is_same = match result {
             Ok(None) => return read.answer_from_disk(ctx, cluster_view, slot, Ok(None)),
-            Ok(Some(record)) => {
-                codec::outline(&record.head).is_ok_and(|state| read.unless == Some(state.digest()))
-            }
+            Ok(Some(record)) => codec::outline(&record.head)
+                .is_ok_and(|state| read.unless == Some(state.digest_of_versions())),
             Err(_) => false,
         };
         if is_same && read.counts(cluster_view, slot) {

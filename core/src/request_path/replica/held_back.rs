@@ -2,8 +2,8 @@
 //! miss the ingested data.
 //!
 //! Work on such a key waits. An incoming state that needs no acknowledgement is dropped, so that a hot key
-//! becomes idle; a later pass of the membership change repairs it. `lww` keys are unaffected, because they
-//! are merged into what is stored.
+//! becomes idle; a later pass of the membership change repairs it. An `lww` version that needs no draft is
+//! unaffected, because it is merged into what is stored.
 
 use super::{ActiveKey, Neighbours, Replica};
 use crate::base::id::{KeyspaceId, OpId};

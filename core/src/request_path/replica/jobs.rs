@@ -28,10 +28,12 @@ pub(super) enum Job {
     Replace { state: KeyState, record: Record },
     /// Apply a locally coordinated write.
     Write(OpId),
-    /// Show an atomic key to this node's proposer, which then begins a round.
+    /// Show the key to this node's proposer, which then begins a round.
     BeginRound(OpId),
-    /// Vote on an atomic key.
+    /// Vote in a round.
     Vote(VoteRequest),
+    /// Merge the proposal that this node's round has chosen, and end the checked writes of that round.
+    Commit { state: KeyState, record: Record, writes: Vec<OpId> },
     /// Check whether operands can be validated or joined.
     ProcessOperands,
     /// Remove what all members have agreed to garbage collect.
@@ -42,7 +44,7 @@ pub(super) enum Job {
 pub(crate) enum Completion {
     /// A coordinator on another node.
     Peer { to: NodeId, op: OpId },
-    /// The proposer of an atomic key, which may be this node.
+    /// The proposer of a round, which may be this node.
     Vote { to: NodeId, op: OpId, vote: Vote },
     /// The replication of locally coordinated writes, and the actor that issued their dots.
     Own { replication: OpId, actor: ActorId },
@@ -152,6 +154,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Millis(0),
             ancestry: None,
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(counter), counter: 1 }, 0, version);

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Many concurrent puts to one key therefore cost one join and one write. A slower join is written separately
-//! (see `operands`). An `lww` key skips the read, because storage keeps the maximum. In a large slot, its
-//! head is read for the Merkle leaf (see `registers`).
+//! (see `operands`). A merged write of an `lww` key skips the read, because storage keeps the maximum. In a large slot,
+//! its head is read for the Merkle leaf (see `registers`).
 //!
 //! A replica never resolves siblings, and acknowledges a state only once its *durable* state covers it.
 //! Quorums and the effect of a client's write are in `writes`.
@@ -25,8 +25,8 @@ mod head_test;
 mod held_back;
 mod jobs;
 mod join;
-mod mutants;
 mod neighbours;
+mod open_proposals;
 mod operands;
 #[cfg(test)]
 mod operands_test;
@@ -46,12 +46,11 @@ pub(crate) use receive::PeerState;
 pub(crate) use vote::VoteRequest;
 
 use crate::base::id::{KeyspaceId, NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::Copies;
 use crate::model::leaf::Share;
 use crate::model::target::Target;
-use crate::model::version::{KeyState, Register, Stamp, codec};
+use crate::model::version::{KeyState, Kind, Register, Stamp, codec};
 use crate::runtime::draft::{Applied, Destination, Draft, Phase};
 use crate::runtime::step::{Actions, Component, StepContext, Tasks};
 use crate::services::handoff::{Recipient, fallback_key};
@@ -73,6 +72,8 @@ pub(crate) enum Action {
     Conflict(Target, Stamp),
     /// A write of the local copy at this storage key has completed or failed.
     Stored(Bytes),
+    /// A key needs a round that decides its open proposal.
+    Settle(Target),
 }
 
 /// The purpose of a pending storage operation or plugin call.
@@ -115,6 +116,7 @@ pub(crate) struct Replica {
     merging: BTreeMap<Bytes, registers::Merging>,
     /// For each import in progress, the slots whose keys must not be loaded.
     held_back: BTreeMap<OpId, Arc<[(KeyspaceId, Slot)]>>,
+    open_proposals: open_proposals::OpenProposals,
     tasks: Tasks<Task>,
     pub(crate) actions: Actions<Action>,
 }
@@ -151,7 +153,10 @@ impl Replica {
         destination: Destination,
         needs_state: bool,
     ) {
-        if needs_state {
+        // An active key's draft must see every write, because a vote reports it and the next batch overwrites the disk.
+        if needs_state
+            || (destination == Destination::Object && self.active.contains_key(&target.storage_key))
+        {
             return self.enqueue(ctx, components, target, destination, Job::Write(op));
         }
         let mut register = ActiveKey::of_register(target, destination);
@@ -223,7 +228,9 @@ impl Replica {
                 if active.draft.destination == Destination::Object
                     && self.is_held_back(&active.draft.target) => {}
             // A read would miss a batch that is still in flight, and the next batch would overwrite it.
-            Phase::Unread if active.has_work() && active.batches == 0 => self.load(ctx, &mut active),
+            Phase::Unread if active.has_work() && active.batches == 0 && !self.has_unread_batch(&active) => {
+                self.load(ctx, &mut active)
+            }
             Phase::Unread | Phase::Reading => {}
             Phase::Clean | Phase::Changed | Phase::Removed => {
                 self.run_jobs(ctx, components, &mut active);
@@ -231,6 +238,7 @@ impl Replica {
                 if active.grace != Grace::Running {
                     self.store(ctx, components, &mut active);
                     self.note_conflict(&active.draft);
+                    self.open_proposals.note(ctx, &active.draft);
                 }
             }
         }
@@ -246,6 +254,12 @@ impl Replica {
             let other = self.active.insert(active.name.clone(), active);
             assert!(other.is_none(), "all work on a key goes through one active key");
         }
+    }
+
+    /// Returns whether a write that skipped the queue of an `lww` key is still in flight.
+    fn has_unread_batch(&self, active: &ActiveKey) -> bool {
+        active.draft.target.entry.settings.policy.kind() == Kind::Lww
+            && self.registers().any(|key| *key == active.name)
     }
 
     /// Runs a key's jobs in order until one has to wait.
@@ -272,6 +286,9 @@ impl Replica {
                 },
                 Job::BeginRound(round) => active.begin_round(ctx, components, round),
                 Job::Vote(request) => active.vote(ctx, components, request),
+                Job::Commit { state, record, writes } => {
+                    active.commit(ctx, components, (state, record), writes)
+                }
                 // Operands are always processed after the last job.
                 Job::ProcessOperands => {}
                 // The plugin's result would bring back the state that is being collected.
@@ -281,7 +298,7 @@ impl Replica {
                     let draft = &mut active.draft;
                     let Some(state) = draft.state() else { continue };
                     // No write marks the expiry of a value, so the change feed reports it now.
-                    let is_logged = draft.is_logged || (state.has_expiry() && !mutant!(ctx, ExpiryUnlogged));
+                    let is_logged = draft.is_logged || state.has_expiry();
                     let is_stored = active.share != Some(Share::NONE);
                     match components.collect(&draft.target, state, is_stored) {
                         Some(CloseOutcome::Shorter(state)) => draft.replace(state, None),

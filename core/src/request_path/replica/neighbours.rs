@@ -12,7 +12,7 @@ use crate::model::leaf::Share;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::target::Target;
-use crate::model::version::{Acceptor, KeyState, Siblings};
+use crate::model::version::{Digest, KeyState, Siblings};
 use crate::protocol::event::{Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::protocol::message::atomic::Phase;
@@ -78,15 +78,19 @@ pub(crate) trait Neighbours {
     /// Abandons a write whose draft was lost before it was replicated.
     fn give_up(&mut self, ctx: &mut StepContext, op: OpId);
 
-    // Provided by the proposer of atomic keys:
+    /// Ends the checked writes of a round whose proposal the draft now has. Those that succeeded become its unsent writes.
+    fn committed(&mut self, ctx: &mut StepContext, draft: &mut Draft, writes: Vec<OpId>);
 
-    /// Begins a round from the local copy, which is `None` if it is unreadable. Returns the phase to vote on.
+    // Provided by the proposer:
+
+    /// Begins a round from the local copy, which is `None` if it is unreadable. Returns the phase to vote on now,
+    /// and the digest that goes with it.
     fn own_copy_loaded(
         &mut self,
         ctx: &mut StepContext,
         round: OpId,
-        own: Option<&Acceptor>,
-    ) -> Option<Phase>;
+        own: Option<&KeyState>,
+    ) -> Option<(Phase, Option<Digest>)>;
 
     // Provided by tombstone GC:
 

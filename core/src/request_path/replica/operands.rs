@@ -158,14 +158,13 @@ impl Replica {
         let id = ctx.op();
         let is_join = matches!(purpose, Purpose::Join(..));
         ctx.counters.joins += u64::from(is_join);
-        let waits_on = mutant!(ctx, PutWaitsForJoin);
-        let may_wait = waits_on || active.grace == Grace::Offered;
+        let may_wait = active.grace == Grace::Offered;
         if is_join && active.draft.is_dirty() && active.bisection.is_none() && may_wait {
             active.grace = Grace::Running;
         }
         let until = match &purpose {
             Purpose::Apply(applying) => applying.deadline,
-            _ if active.grace == Grace::Running && !waits_on => ctx.now.after(JOIN_GRACE_MS),
+            _ if active.grace == Grace::Running => ctx.now.after(JOIN_GRACE_MS),
             _ => ctx.now.after(ANSWER_MS_MAX),
         };
         let entry = &active.draft.target.entry;

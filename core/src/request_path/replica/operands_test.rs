@@ -92,7 +92,10 @@ fn send(cluster: &mut Cluster, node: usize, ticket: ClientTicket, level: Level, 
         until: None,
         retry_of_ms_ago: LATE_RETRY.filter(|_| matches!(operation, Operation::Apply { .. })),
         may_be_retry: false,
+        lead_ms: None,
         store_by_ms: None,
+        entry: None,
+        session: None,
         operation,
     };
     cluster.queue.push_back((node, Event::Client { ticket, request }));
@@ -476,56 +479,43 @@ fn a_query_whose_answer_is_too_large_says_so_with_both_sizes() {
     assert_eq!(query(&mut cluster, 1, Level::One, None), Outcome::Failed(refused));
 }
 
-/// The mutants that these scenario tests must detect.
-mod mutants {
-    use super::*;
-    use crate::base::mutant::Mutant;
+/// Returns a cluster whose key has the value `a`.
+fn lattice_with_a_value() -> Cluster {
+    let mut cluster = lattice();
+    wrote(put_now(&mut cluster, 0, "a"));
+    cluster
+}
 
-    fn with(bug: Option<Mutant>) -> Cluster {
-        let mut cluster = lattice();
-        cluster.nodes.iter_mut().for_each(|node| node.node_services.config.mutant = bug);
-        wrote(put_now(&mut cluster, 0, "a"));
-        cluster
-    }
+#[test]
+fn a_put_does_not_wait_for_a_join_that_hangs() {
+    let mut cluster = lattice_with_a_value();
+    cluster.plugin_override = hangs;
+    put_now(&mut cluster, 0, "b");
+    (0..20).for_each(|_| cluster.advance(5));
+    assert!(!cluster.outcomes.is_empty());
+}
 
-    fn is_acknowledged_while_the_join_hangs(bug: Option<Mutant>) -> bool {
-        let mut cluster = with(bug);
-        cluster.plugin_override = hangs;
-        put_now(&mut cluster, 0, "b");
-        (0..20).for_each(|_| cluster.advance(5));
-        !cluster.outcomes.is_empty()
-    }
+#[test]
+fn an_unvalidated_operand_is_not_joined() {
+    let mut cluster = lattice_with_a_value();
+    cluster.plugin_override = validates_nothing;
+    cluster.wrote(0, Level::Keyspace, "bad", Basis::Unsaid);
+    assert_eq!(joined(&cluster.get(0, Level::All)), ["a"]);
+}
 
-    fn shown_beside_what_was_not_validated(bug: Option<Mutant>) -> Vec<String> {
-        let mut cluster = with(bug);
-        cluster.plugin_override = validates_nothing;
-        cluster.wrote(0, Level::Keyspace, "bad", Basis::Unsaid);
-        joined(&cluster.get(0, Level::All))
-    }
-
-    fn stored_beside_what_was_not_validated(bug: Option<Mutant>) -> usize {
-        let mut cluster = with(bug);
-        cluster.plugin_override = validates_nothing;
-        cluster.wrote(0, Level::Keyspace, "c", Basis::Unsaid);
-        cluster.plugin_override = |call| match call {
-            PluginCall::Validate { value, .. } if value == "c" => Some(MockReply::Hang),
-            _ => None,
-        };
-        cluster.wrote(0, Level::Keyspace, "b", Basis::Unsaid);
-        cluster.run_for(20_000);
-        match cluster.request(0, Level::One, Operation::Get { want: Want::Siblings, at_least: Vec::new() }) {
-            Outcome::Got(reply) => reply.siblings.len(),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    #[test]
-    fn are_noticed() {
-        assert!(is_acknowledged_while_the_join_hangs(None));
-        assert!(!is_acknowledged_while_the_join_hangs(Some(Mutant::PutWaitsForJoin)));
-        assert_eq!(shown_beside_what_was_not_validated(None), ["a"]);
-        assert_ne!(shown_beside_what_was_not_validated(Some(Mutant::UnvalidatedJoins)), ["a"]);
-        assert_eq!(stored_beside_what_was_not_validated(None), 2);
-        assert_eq!(stored_beside_what_was_not_validated(Some(Mutant::QuarantineStopsOthers)), 3);
+#[test]
+fn an_unvalidated_operand_does_not_keep_the_others_apart() {
+    let mut cluster = lattice_with_a_value();
+    cluster.plugin_override = validates_nothing;
+    cluster.wrote(0, Level::Keyspace, "c", Basis::Unsaid);
+    cluster.plugin_override = |call| match call {
+        PluginCall::Validate { value, .. } if value == "c" => Some(MockReply::Hang),
+        _ => None,
+    };
+    cluster.wrote(0, Level::Keyspace, "b", Basis::Unsaid);
+    cluster.run_for(20_000);
+    match cluster.request(0, Level::One, Operation::Get { want: Want::Siblings, at_least: Vec::new() }) {
+        Outcome::Got(reply) => assert_eq!(reply.siblings.len(), 2),
+        other => panic!("{other:?}"),
     }
 }

@@ -128,6 +128,7 @@ impl Replica {
                 Job::Sync { completions, .. } => components.complete(ctx, completions, Err(Refusal::Storage)),
                 Job::BeginRound(round) => drop(components.own_copy_loaded(ctx, round, None)),
                 Job::Vote(request) => request.refuse(ctx),
+                Job::Commit { writes, .. } => writes.into_iter().for_each(|op| components.give_up(ctx, op)),
                 Job::Replace { .. } | Job::ProcessOperands => {}
             }
         }
@@ -200,10 +201,10 @@ impl PeerRead {
     }
 
     fn answer(self, state: &KeyState, record: impl FnOnce() -> Record) -> ReadAnswer {
-        if self.unless.is_some_and(|digest| digest == state.digest()) {
+        if self.unless.is_some_and(|digest| digest == state.digest_of_versions()) {
             return ReadAnswer::Same;
         }
-        ReadAnswer::State((!state.is_empty()).then(record))
+        ReadAnswer::State((!state.is_unwritten()).then(record))
     }
 
     pub(super) fn reply(self, ctx: &mut StepContext, answer: ReadAnswer) {

@@ -1,13 +1,12 @@
 //! Merges states from other nodes into the local copy, for replication, hint replay and repair.
 
 use super::{ActiveKey, Completion, Job, Neighbours, Replica, jobs};
-use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::base::id::{KeyspaceId, NodeId, OpId};
 use crate::base::limits::RECORD_BYTES_MAX;
 use crate::base::mutant::mutant;
-use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::model::target::Target;
-use crate::model::version::{KeyState, codec};
+use crate::model::version::{KeyState, Kind, codec};
 use crate::protocol::event::{Durability, Record};
 use crate::protocol::message::{Message, Refusal};
 use crate::runtime::draft::Destination;
@@ -86,9 +85,6 @@ impl Replica {
         let (target, state) = match sent.decode(cluster_view.metadata_service) {
             Ok(decoded) => decoded,
             Err(refusal) => {
-                if mutant!(ctx, RefusalCostsActor) {
-                    components.membership().renew(ctx);
-                }
                 return components.complete(ctx, completions, Err(refusal));
             }
         };
@@ -154,10 +150,10 @@ impl Replica {
             // The whole state has been garbage collected.
             return components.complete(ctx, completions, Ok(()));
         };
+        if completions.is_empty() && self.needs_draft(&target, &state) && self.is_held_back(&target) {
+            return;
+        }
         let KeyState::Lww(register) = &state else {
-            if completions.is_empty() && self.is_held_back(&target) {
-                return;
-            }
             let job = Job::Sync { state, record: Some(record), completions };
             return self.enqueue(ctx, components, target, Destination::Object, job);
         };
@@ -182,7 +178,10 @@ impl Replica {
         if components.cluster_view().is_foreign(&target) {
             return;
         }
-        if let KeyState::Lww(_) = state {
+        if state.kind() == Kind::Lww
+            && state.consensus().is_none()
+            && !(is_equal && self.active.contains_key(&target.storage_key))
+        {
             self.merge_register(ctx, components, target, state, record, Vec::new());
         } else if is_equal {
             self.enqueue(ctx, components, target, Destination::Object, Job::Replace { state, record });
@@ -191,6 +190,13 @@ impl Replica {
             self.found_on_disk(ctx, components, &target, &state);
             self.overwrite(ctx, components, &target, record, Vec::new(), Durability::Sync);
         }
+    }
+
+    /// Returns whether a state must be merged into its key's draft. Storage can merge an `lww` version by itself.
+    fn needs_draft(&self, target: &Target, state: &KeyState) -> bool {
+        state.kind() != Kind::Lww
+            || state.consensus().is_some()
+            || self.active.contains_key(&target.storage_key)
     }
 
     fn merge_register(
@@ -202,6 +208,10 @@ impl Replica {
         record: Record,
         completions: Vec<Completion>,
     ) {
+        if self.needs_draft(&target, &state) {
+            let job = Job::Sync { state, record: Some(record), completions };
+            return self.enqueue(ctx, components, target, Destination::Object, job);
+        }
         let mut register = ActiveKey::of_register(target, Destination::Object);
         register.draft.replace(state, None);
         register.draft.is_logged = !jobs::is_unlogged(&completions);
@@ -222,21 +232,17 @@ impl ActiveKey {
     ) {
         let was_logged = self.draft.is_logged;
         let Some(state) = self.draft.state_mut() else { return };
-        components.membership().observe(ctx, &incoming.seen(), &state.seen());
-        let overwrite = match incoming {
-            KeyState::Lattice(_) => mutant!(ctx, LatticeOverwrite),
-            _ => mutant!(ctx, OverwriteInsteadOfSync),
-        };
-        if overwrite || (state.is_empty() && !mutant!(ctx, RepairDropsPromise)) {
+        let known = state.seen();
+        // An `lww` key forgets the dots that it has replaced.
+        if state.kind() != Kind::Lww {
+            components.membership().observe(ctx, &incoming.seen(), &known);
+        }
+        let versions = incoming.consensus().map(|_| state.digest_of_versions());
+        if state.is_empty() {
             self.draft.replace(incoming, record);
         } else {
             let before = state.clone();
             let reused = state.sync(&incoming);
-            if let (KeyState::Atomic(joined), KeyState::Atomic(own)) = (&mut *state, &before)
-                && mutant!(ctx, RepairDropsPromise)
-            {
-                joined.promised = own.promised.max(joined.accepted);
-            }
             if *state != before {
                 let mut record = record.and_then(|record| codec::reuse(record, &incoming, state));
                 if state.may_be_too_large() {
@@ -254,30 +260,11 @@ impl ActiveKey {
             }
             ctx.dots_reused(reused, &self.name);
         }
-        if jobs::is_unlogged(&completions) {
+        let is_invisible =
+            versions.is_some() && versions == self.draft.state().map(KeyState::digest_of_versions);
+        if is_invisible || jobs::is_unlogged(&completions) {
             self.draft.is_logged = was_logged;
         }
         jobs::extend(&mut self.completions, completions);
-        self.resolve_by_mistake(ctx, components.membership());
-    }
-
-    /// Implements the mutants in which a replica resolves siblings.
-    fn resolve_by_mistake(&mut self, ctx: &mut StepContext, membership: &mut Membership) {
-        if mutant!(ctx, CollapseEqualBytes)
-            && let Some(KeyState::Causal(siblings)) = self.draft.state_mut()
-        {
-            siblings.collapse_equal();
-        }
-        if mutant!(ctx, MergeOnEveryReplica)
-            && self.draft.target.entry.settings.policy.plugin().is_some()
-            && let Some(dot) = membership.issue_dot(ctx)
-            && let Some(KeyState::Causal(siblings)) = self.draft.state_mut()
-            && siblings.len_distinct(Millis(0)) > 1
-            && let Some((_, version)) = siblings.values().last().cloned()
-        {
-            let seen = siblings.seen().clone();
-            siblings.write(&seen, dot, seen.last(dot.actor), version);
-            self.draft.changed(None);
-        }
     }
 }

@@ -10,7 +10,7 @@
 use super::{ActiveKey, Neighbours, Replica, Task};
 use crate::base::id::{Dot, NodeId, Ticket};
 use crate::model::leaf::Share;
-use crate::model::version::{KeyState, Stamp, codec};
+use crate::model::version::{KeyState, Register, Stamp, codec};
 use crate::protocol::event::{Effect, Record, StorageFailure};
 use crate::runtime::draft::Destination;
 use crate::runtime::step::StepContext;
@@ -64,7 +64,8 @@ impl Winner {
 
     fn of(key: &[u8], head: &Bytes) -> Option<Winner> {
         let (state, value_bytes) = codec::outline_with_size(head).ok()?;
-        let KeyState::Lww(register) = &state else { return None };
+        // The Paxos state stays whichever version wins.
+        let KeyState::Lww(register @ Register { consensus: None, .. }) = &state else { return None };
         Some(Winner { order: register.order(), share: Share::of(key, &state, value_bytes) })
     }
 

@@ -3,12 +3,12 @@
 //! Siblings, lattices and `lww` keys all use this path, as local copies or as hints. Each batch also contains
 //! the key's Merkle leaf update, its markers and its entry in the change log.
 
-use super::{Action, ActiveKey, Completion, Neighbours, Replica, Task, jobs, mutants};
+use super::{Action, ActiveKey, Completion, Neighbours, Replica, Task, jobs};
 use crate::base::id::{Millis, NodeId, Ticket};
 use crate::base::mutant::mutant;
 use crate::model::leaf::Share;
 use crate::model::target::Target;
-use crate::model::version::{Acceptor, KeyState, codec};
+use crate::model::version::{KeyState, codec};
 use crate::protocol::event::{Durability, Effect, Record, WriteOp};
 use crate::protocol::message::Refusal;
 use crate::request_path::cluster_view::ClusterView;
@@ -23,8 +23,8 @@ pub(super) struct Batch {
     busy_key: BusyKey,
     pub(super) completions: Vec<Completion>,
     leaf: Option<TreeWrite>,
-    /// Whether the batch holds only a promise, which changes nothing for watchers.
-    is_promise: bool,
+    /// Whether the batch holds only votes, which change nothing for watchers.
+    is_only_vote: bool,
 }
 
 /// The key that a batch keeps busy.
@@ -44,7 +44,7 @@ impl Batch {
             busy_key: BusyKey::Nobody,
             completions: kept.into_iter().map(Completion::HintStored).collect(),
             leaf: None,
-            is_promise: false,
+            is_only_vote: false,
         }
     }
 }
@@ -137,21 +137,21 @@ impl Replica {
         };
         let mut completions = std::mem::take(&mut active.completions);
         completions.extend(kept.into_iter().map(Completion::HintStored));
+        let has_vote = completions.iter().any(|completion| matches!(completion, Completion::Vote { .. }));
         if mutant!(ctx, AckBeforeDurable) && !matches!(busy_key, BusyKey::Nobody) {
             components.complete(ctx, std::mem::take(&mut completions), Ok(()));
         }
         let durability = match active.draft.phase() {
+            // Two checked writes could both win if a replica forgot its vote.
+            _ if has_vote => Durability::Sync,
             Phase::Removed => Durability::Sync,
             _ if active.draft.target.entry.settings.is_restoring() => Durability::Sync,
             _ => active.draft.target.entry.settings.durability,
         };
-        if mutant!(ctx, WatchNotifiesEarly) {
-            self.actions.push(Action::Stored(active.draft.target.storage_key.clone()));
-        }
         let draft = &active.draft;
-        let is_promise = draft.only_promise().is_some();
-        let ticket = self.tasks.ticket(ctx, Task::Store(Batch { busy_key, completions, leaf, is_promise }));
-        if draft.is_logged && draft.destination == Destination::Object && !mutant!(ctx, LogInLaterBatch) {
+        let is_only_vote = draft.is_only_vote();
+        let ticket = self.tasks.ticket(ctx, Task::Store(Batch { busy_key, completions, leaf, is_only_vote }));
+        if draft.is_logged && draft.destination == Destination::Object {
             let state = draft.state().filter(|_| draft.phase() != Phase::Removed);
             ops.extend(components.log_change(ctx, ticket, &draft.target, state));
         }
@@ -173,7 +173,7 @@ impl Replica {
     ) {
         let (leaf_op, leaf) = components.change_leaf(target, None);
         let busy_key = BusyKey::Replaced(target.storage_key.clone());
-        let batch = Batch { busy_key, completions, leaf: Some(leaf), is_promise: false };
+        let batch = Batch { busy_key, completions, leaf: Some(leaf), is_only_vote: false };
         let ticket = self.tasks.ticket(ctx, Task::Store(batch));
         let mut ops = vec![WriteOp::Put { key: target.storage_key.clone(), record }];
         ops.extend(leaf_op.into_iter().chain(components.log_change(ctx, ticket, target, None)));
@@ -200,7 +200,8 @@ impl Replica {
         ticket: Ticket,
         is_ok: bool,
     ) {
-        let Some(Task::Store(Batch { busy_key, completions, leaf, is_promise })) = self.tasks.remove(ticket)
+        let Some(Task::Store(Batch { busy_key, completions, leaf, is_only_vote })) =
+            self.tasks.remove(ticket)
         else {
             return;
         };
@@ -211,20 +212,22 @@ impl Replica {
         if let Some(leaf) = leaf {
             components.leaf_written(leaf, is_ok);
             if let BusyKey::Active(key) | BusyKey::Unread(key, _) | BusyKey::Replaced(key) = &busy_key
-                && !is_promise
-                && !mutant!(ctx, WatchNotifiesEarly)
+                && !is_only_vote
             {
                 self.actions.push(Action::Stored(key.clone()));
             }
         }
         let BusyKey::Active(name) = busy_key else {
-            return components.complete(ctx, completions, if is_ok { Ok(()) } else { Err(Refusal::Storage) });
+            components.complete(ctx, completions, if is_ok { Ok(()) } else { Err(Refusal::Storage) });
+            if let BusyKey::Unread(key, _) = &busy_key {
+                self.work(ctx, components, key);
+            }
+            return;
         };
         let mut active =
             self.active.remove(&name).expect("a key stays active while its batches are in flight");
         assert!(active.batches > 0, "an active key counts each of its batches");
         active.batches -= 1;
-        mutants::log_late(ctx, components, &active.draft.target);
         match is_ok {
             true => components.complete(ctx, completions, Ok(())),
             false => self.batch_failed(ctx, components, &mut active, completions),
@@ -248,11 +251,8 @@ impl Replica {
             active.operations.push_front(applying.op);
             self.end_call(ctx, active);
         }
-        let mut unsent = Vec::new();
-        if !mutant!(ctx, LostWritesAcknowledged) {
-            completions.append(&mut active.completions);
-            unsent = std::mem::take(&mut active.draft.unsent);
-        }
+        completions.append(&mut active.completions);
+        let unsent = std::mem::take(&mut active.draft.unsent);
         // Other nodes or clients may have seen dots of this actor that are not on disk, so the actor must be
         // replaced. States from peers contain no such dots.
         let own = components.membership().actor();
@@ -299,20 +299,18 @@ impl ActiveKey {
             .map(|_| state.map_or(Share::NONE, |state| Share::of(&target.key, state, record.body.len())));
         let (leaf_op, leaf) = components.change_leaf(target, before.zip(self.share).or(self.merged_shares));
         let is_large = record.body.len() > ctx.config.rewritten_bytes_max;
-        let (op, bound) = match (state, before) {
-            (None, _) => (WriteOp::Remove { key }, None),
-            (Some(_), Some(_)) => match self.change_alone() {
-                Some(change) => (WriteOp::Merge { key, record: codec::record(&change) }, None),
-                None => (WriteOp::Put { key, record }, None),
+        let op = match (state, before) {
+            (None, _) => WriteOp::Remove { key },
+            (Some(_), Some(before)) => match self.change_alone().filter(|_| before != Share::NONE) {
+                Some(change) => WriteOp::Merge { key, record: codec::record(&change) },
+                None => WriteOp::Put { key, record },
             },
-            (Some(KeyState::Lww(register)), None) => {
-                let bound = components.membership().register_stamped(register.stamp());
-                match mutant!(ctx, LastArrivalWins) {
-                    false => (WriteOp::Merge { key, record }, bound),
-                    true => (WriteOp::Put { key, record }, bound),
-                }
-            }
+            (Some(KeyState::Lww(_)), None) => WriteOp::Merge { key, record },
             (Some(_), None) => unreachable!("R15: only an `lww` key is written without a read"),
+        };
+        let bound = match state {
+            Some(KeyState::Lww(register)) => components.membership().register_stamped(register.stamp()),
+            _ => None,
         };
         self.stored = match state {
             Some(KeyState::Causal(siblings)) if is_large && siblings.len() > 1 => Some(siblings.clone()),
@@ -321,16 +319,20 @@ impl ActiveKey {
         ([op].into_iter().chain(leaf_op).chain(bound).collect(), leaf)
     }
 
-    /// Returns a state that can be merged into the stored one, so that unchanged values are not written again: the
-    /// promise of an atomic key, or the new ones of several siblings.
+    /// Returns a state that can be merged into the stored one, so that unchanged values are not written again: a
+    /// vote, or the new ones of several siblings.
     fn change_alone(&self) -> Option<KeyState> {
         // A merge relies on the stored state, which an earlier batch could still fail to write.
         if self.batches > 0 {
             return None;
         }
         match self.draft.state()? {
+            state if self.draft.is_only_vote() => Some(match state.open_proposal() {
+                Some(_) => KeyState::empty(state.kind()).with_consensus(state.consensus().cloned()),
+                None => KeyState::of_promise(state.kind(), state.ballots().0),
+            }),
             KeyState::Causal(siblings) => siblings.added_to(self.stored.as_ref()?).map(KeyState::Causal),
-            _ => self.draft.only_promise().map(|ballot| KeyState::Atomic(Acceptor::of_promise(ballot))),
+            _ => None,
         }
     }
 }

@@ -1,13 +1,15 @@
-//! The acceptor of atomic keys: answers the phases of Paxos from a key's draft (R24).
+//! The acceptor of atomic keys and checked writes: answers the phases of Paxos from a key's draft (R24, R26).
 //!
 //! A vote is a job of its key, and leaves as a completion. Whatever it reports is therefore durable.
 
 use super::{ActiveKey, Completion, Job, Neighbours, Replica, jobs};
 use crate::base::id::{KeyspaceId, NodeId, OpId};
+use crate::base::limits::RECORD_BYTES_MAX;
 use crate::base::mutant::mutant;
+use crate::base::record::Record;
 use crate::base::ring::PlanVersion;
 use crate::model::target::Target;
-use crate::model::version::{Ballot, KeyState, Kind, codec};
+use crate::model::version::{Digest, KeyState, Kind, codec};
 use crate::protocol::message::Message;
 use crate::protocol::message::atomic::{AtomicMessage, Phase, Vote};
 use crate::request_path::cluster_view::ClusterView;
@@ -24,6 +26,8 @@ pub(crate) struct VoteRequest {
     /// The plan under which the proposer counts votes.
     pub(crate) plan: PlanVersion,
     pub(crate) phase: Phase,
+    /// For checked writes, the digest of the proposer's versions.
+    pub(crate) versions: Option<Digest>,
 }
 
 impl Replica {
@@ -38,6 +42,18 @@ impl Replica {
         self.enqueue(ctx, components, target, Destination::Object, Job::BeginRound(round));
     }
 
+    /// Merges a chosen proposal into the local copy, and replicates that for the checked writes of its round.
+    pub(crate) fn commit(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        target: Target,
+        (state, record): (KeyState, Record),
+        writes: Vec<OpId>,
+    ) {
+        self.enqueue(ctx, components, target, Destination::Object, Job::Commit { state, record, writes });
+    }
+
     /// Queues a request for a vote.
     pub(crate) fn request_vote(
         &mut self,
@@ -48,7 +64,7 @@ impl Replica {
     ) {
         let cluster_view = components.cluster_view();
         let target = match cluster_view.metadata_service.by_id(keyspace) {
-            Some(entry) if entry.settings.policy.kind() == Kind::Atomic && !key.is_empty() => {
+            Some(entry) if entry.settings.policy.kind() != Kind::Lattice && !key.is_empty() => {
                 Target::new(entry, key)
             }
             _ => return request.refuse(ctx),
@@ -75,10 +91,31 @@ impl VoteRequest {
 impl ActiveKey {
     /// Shows the local copy to this node's proposer, and votes on the phase that it chooses.
     pub(super) fn begin_round(&mut self, ctx: &mut StepContext, components: &mut impl Neighbours, op: OpId) {
-        let Some(KeyState::Atomic(own)) = self.draft.state() else { return };
-        if let Some(phase) = components.own_copy_loaded(ctx, op, Some(own)) {
-            self.vote(ctx, components, VoteRequest { from: ctx.config.node, op, plan: ctx.plan, phase });
+        let Some(own) = self.draft.state() else { return };
+        if let Some((phase, versions)) = components.own_copy_loaded(ctx, op, Some(own)) {
+            self.vote(
+                ctx,
+                components,
+                VoteRequest { from: ctx.config.node, op, plan: ctx.plan, phase, versions },
+            );
         }
+    }
+
+    pub(super) fn commit(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        (state, record): (KeyState, Record),
+        writes: Vec<OpId>,
+    ) {
+        let chosen = state.ballots().1;
+        self.sync(ctx, components, state, Some(record), Vec::new());
+        // The merge is refused if the key would be too large.
+        if self.draft.state().and_then(KeyState::consensus).is_none_or(|own| own.progress() < (chosen, true))
+        {
+            return writes.into_iter().for_each(|op| components.give_up(ctx, op));
+        }
+        components.committed(ctx, &mut self.draft, writes);
     }
 
     pub(super) fn vote(
@@ -87,21 +124,17 @@ impl ActiveKey {
         components: &mut impl Neighbours,
         request: VoteRequest,
     ) {
-        let VoteRequest { from: to, op, plan, phase } = request;
-        let is_early = match phase {
-            Phase::Read { .. } => mutant!(ctx, ReadsUnsynced),
-            Phase::Prepare { .. } => mutant!(ctx, PromiseUnsynced),
-            Phase::Accept(_) => false,
-        };
+        let VoteRequest { from: to, op, plan, phase, versions } = request;
+        let is_early = matches!(phase, Phase::Prepare { .. }) && mutant!(ctx, PromiseUnsynced);
         let cluster_view = components.cluster_view();
         let vote = match abstention(ctx, &cluster_view, &self.draft.target, plan) {
             // A rebuild ends when the replicas are equal, which a busy key would never be without its new values.
             Some(Vote::Rebuilding) if matches!(phase, Phase::Accept(_)) => {
-                cast(ctx, &cluster_view, &mut self.draft, phase);
+                cast(&cluster_view, &mut self.draft, phase, versions);
                 Vote::Rebuilding
             }
             Some(abstention) => abstention,
-            None => cast(ctx, &cluster_view, &mut self.draft, phase),
+            None => cast(&cluster_view, &mut self.draft, phase, versions),
         };
         let completions = vec![Completion::Vote { to, op, vote }];
         if is_early {
@@ -123,10 +156,7 @@ fn abstention(
     if plan != ctx.plan || !metadata_service.is_plan_durable() {
         return Some(Vote::Unable);
     }
-    if mutant!(ctx, RebuildingVotes) {
-        return None;
-    }
-    if !cluster_view.is_rebuilt((target.entry.id, target.token.slot()), false) {
+    if !cluster_view.has_all_votes(target) {
         return Some(Vote::Rebuilding);
     }
     // The disk may be a replacement or an old image without knowing it yet.
@@ -137,32 +167,45 @@ fn abstention(
 }
 
 /// Applies a phase to the draft, and returns the vote.
-fn cast(ctx: &StepContext, cluster_view: &ClusterView, draft: &mut Draft, phase: Phase) -> Vote {
-    let Some(KeyState::Atomic(own)) = draft.state_mut() else { return Vote::Unable };
+fn cast(cluster_view: &ClusterView, draft: &mut Draft, phase: Phase, versions: Option<Digest>) -> Vote {
+    let Some(own) = draft.state() else { return Vote::Unable };
+    let (kind, (promised, accepted)) = (own.kind(), own.ballots());
+    let has_other_versions = versions.is_some_and(|versions| versions != own.digest_of_versions());
     // A key that was collected has no promise left, so the node keeps one for all of them.
-    let floor = if !mutant!(ctx, NoFloor) { cluster_view.membership.ballot_floor() } else { Ballot::ZERO };
-    let highest = own.promised.max(floor);
-    let known = match phase {
-        Phase::Read { known } => known,
+    let floor = cluster_view.membership.ballot_floor();
+    let highest = promised.max(floor);
+    let is_known = match phase {
+        Phase::Read { known } => accepted == known && !has_other_versions,
         Phase::Prepare { ballot, .. } if ballot <= highest => return Vote::Outbid(highest),
         Phase::Prepare { ballot, known } => {
-            own.promised = ballot;
-            draft.promised();
-            known
+            draft.vote(&KeyState::of_promise(kind, ballot));
+            accepted == known && !has_other_versions
         }
         Phase::Accept(record) => {
-            let Ok(KeyState::Atomic(offered)) = codec::state(&record) else { return Vote::Unable };
-            let ballot = offered.accepted;
-            if ballot < own.promised || ballot <= floor {
+            let Some(offered) = codec::state(&record).ok().filter(|it| it.kind() == kind) else {
+                return Vote::Unable;
+            };
+            let ballot = offered.ballots().1;
+            let missed_write = has_other_versions && !mutant!(cluster_view.config, ConditionOfOwnCopy);
+            if ballot < promised || ballot <= floor || (missed_write && ballot != accepted) {
                 return Vote::Outbid(highest);
             }
-            if ballot != own.accepted {
-                draft.replace(KeyState::Atomic(offered), Some(record));
+            let size_bytes = |record: &Record| record.head.len() + record.body.len();
+            if own.may_be_too_large() || size_bytes(&record) > RECORD_BYTES_MAX / 4 {
+                let versions = codec::record(&own.clone().without_consensus());
+                if size_bytes(&versions) + size_bytes(&record) > RECORD_BYTES_MAX {
+                    return Vote::Unable;
+                }
             }
-            ballot
+            if kind != Kind::Atomic {
+                // Repair may have brought the proposal already, but need not have synced it.
+                draft.vote(&offered);
+            } else if ballot != accepted {
+                draft.replace(offered, Some(record));
+            }
+            true
         }
     };
-    let Some(KeyState::Atomic(own)) = draft.state() else { return Vote::Unable };
-    let (promised, accepted) = (own.promised, own.accepted);
-    Vote::Granted { promised, accepted, state: if accepted == known { None } else { draft.record() } }
+    let Some((promised, accepted)) = draft.state().map(KeyState::ballots) else { return Vote::Unable };
+    Vote::Granted { promised, accepted, state: if is_known { None } else { draft.record() } }
 }

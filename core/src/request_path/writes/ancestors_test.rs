@@ -1,13 +1,12 @@
 //! Scenario tests of ancestors: which base a three-way plugin gets (R20).
 
 use crate::base::id::{PluginHash, RequestId};
-use crate::base::mutant::Mutant;
-use crate::model::catalog::{Change, PluginRef, Policy, Protocol, Settings};
+use crate::model::catalog::{Change, PluginRef, Policy, Settings};
 use crate::model::plugin::{Base, PluginAnswer, PluginCall, PluginSibling};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Resolution};
 use crate::model::three_way::fold;
 use crate::model::version::Context;
-use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
+use crate::protocol::admin::AdminRequest;
 use crate::protocol::event::Event;
 use crate::scenario::{Cluster, MockReply, named, values};
 use bytes::Bytes;
@@ -308,24 +307,20 @@ fn concurrent_creations_have_no_base_even_after_a_delete() {
 
 #[test]
 fn a_value_that_was_garbage_collected_is_no_ancestor_of_a_new_one() {
-    let merge_with = |mutant: Option<Mutant>| {
-        let cluster = &mut cluster_with(settings(8));
-        for node in &mut cluster.nodes {
-            (node.node_services.config.mutant, node.node_services.config.gc_marker_ms) = (mutant, 1_000);
-        }
-        let old = create(cluster, "a");
-        let basis = Basis::Context(old.1.clone());
-        cluster.request(0, Level::All, Operation::Delete { basis, request_id: RequestId([7; 16]) });
-        (0..100).for_each(|_| cluster.advance(200));
-        assert!(cluster.disks.iter().flat_map(|disk| disk.keys()).all(|key| key[..4] == [0; 4]));
-        // A client that never saw the first value creates the key again, and another edits its old copy.
-        cluster.wrote(0, Level::All, "b", Basis::Blind);
-        cluster.advance(3);
-        put_with_base(cluster, 1, "a c", Basis::Context(old.1), "a");
-        values(&cluster.get(0, Level::All))
-    };
-    assert_eq!(merge_with(None), ["a b c"]);
-    assert_ne!(merge_with(Some(Mutant::LineageSpansCollection)), ["a b c"]);
+    let cluster = &mut cluster_with(settings(8));
+    for node in &mut cluster.nodes {
+        node.node_services.config.gc_marker_ms = 1_000;
+    }
+    let old = create(cluster, "a");
+    let basis = Basis::Context(old.1.clone());
+    cluster.request(0, Level::All, Operation::Delete { basis, request_id: RequestId([7; 16]) });
+    (0..100).for_each(|_| cluster.advance(200));
+    assert!(cluster.disks.iter().flat_map(|disk| disk.keys()).all(|key| key[..4] == [0; 4]));
+    // A client that never saw the first value creates the key again, and another edits its old copy.
+    cluster.wrote(0, Level::All, "b", Basis::Blind);
+    cluster.advance(3);
+    put_with_base(cluster, 1, "a c", Basis::Context(old.1), "a");
+    assert_eq!(values(&cluster.get(0, Level::All)), ["a b c"]);
 }
 
 #[test]
@@ -385,22 +380,6 @@ fn history_is_small_for_small_edits_and_bounded_for_rewrites() {
         copy = Copy(many(round), copy.1).edit(cluster, 0, "+a");
     }
     assert!(stored_bytes(cluster) < 2 * value_bytes + 200, "{}", stored_bytes(cluster));
-}
-
-#[test]
-fn ancestors_need_protocol_5() {
-    let mut cluster = Cluster::new(3);
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::V4);
-    let create = AdminRequest::CreateKeyspace {
-        name: "k".into(),
-        settings: settings(8),
-        allow_unlawful_plugin: false,
-    };
-    let reply = cluster.admin_request(0, create);
-    assert!(
-        matches!(&reply, AdminReply::Failed(AdminProblem::Refused(why)) if why.contains("finalize")),
-        "{reply:?}"
-    );
 }
 
 #[test]

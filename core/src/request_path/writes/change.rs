@@ -4,7 +4,7 @@ use crate::base::id::{ActorId, Millis};
 use crate::model::catalog::Policy;
 use crate::model::request::{ApplyOptions, Basis, Problem};
 use crate::model::target::Target;
-use crate::model::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Shown, Stamp, Version};
+use crate::model::version::{Content, Context, DotSet, Receipt, RequestMark, Shown, Stamp, Version};
 use crate::request_path::cluster_view::ClusterView;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -60,7 +60,16 @@ impl Change {
             Change::Delete { receipt } => (Content::Tombstone, None, receipt.take(), None),
             Change::Op { .. } | Change::Checkpoint { .. } => unreachable!("a lattice has no versions"),
         };
-        Version { content, stamp, content_type, request, receipt, expires_at, ancestry: None }
+        Version {
+            content,
+            stamp,
+            content_type,
+            request,
+            receipt,
+            expires_at,
+            created: Millis(0),
+            ancestry: None,
+        }
     }
 }
 
@@ -132,22 +141,12 @@ pub(super) fn check_base(context: Option<&Context>, change: &Change) -> Result<(
 }
 
 /// Returns the time to live of a write that asks for `ttl_ms`, or `None` if its value never expires.
-pub(super) fn time_to_live(
-    cluster_view: &ClusterView,
-    target: &Target,
-    ttl_ms: Option<u64>,
-) -> Result<Option<u64>, Problem> {
-    let settings = &target.entry.settings;
-    let ttl_ms = ttl_ms.or(settings.ttl_ms).filter(|ttl_ms| *ttl_ms > 0);
-    if ttl_ms.is_some() && settings.policy.kind() == Kind::Lattice {
-        cluster_view.check_lattice_expiry("ttl_ms")?;
-    }
-    Ok(ttl_ms)
+pub(super) fn time_to_live(target: &Target, ttl_ms: Option<u64>) -> Option<u64> {
+    ttl_ms.or(target.entry.settings.ttl_ms).filter(|ttl_ms| *ttl_ms > 0)
 }
 
 /// Returns the change that an operation makes.
 pub(super) fn of_operation(
-    cluster_view: &ClusterView,
     target: &Target,
     body: Bytes,
     ApplyOptions { ttl_ms, extend_ttl, query, .. }: ApplyOptions,
@@ -156,5 +155,5 @@ pub(super) fn of_operation(
         let reason = "needs a time to live, of the operation or of its keyspace".to_owned();
         return Err(Problem::InvalidArgument { field: "extend_ttl", reason });
     }
-    Ok(Change::Op { body, ttl_ms: time_to_live(cluster_view, target, ttl_ms)?, extend_ttl, query })
+    Ok(Change::Op { body, ttl_ms: time_to_live(target, ttl_ms), extend_ttl, query })
 }

@@ -3,12 +3,23 @@
 use super::Write;
 use super::pins::{REPAIR_MS_MAX, REPLICATION_MS_MAX};
 use crate::base::id::Millis;
-use crate::base::mutant::mutant;
 use crate::cluster::membership::{MemberState, Membership};
+use crate::model::catalog::Protocol;
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
 
+/// How long a node that has returned needs to begin handing over its writes.
+const HANDOVER_MS: u64 = 10_000;
+
 impl Write {
+    /// Returns whether the key must keep its replaced requests, because a node that is or was cut off may return with
+    /// another attempt of one. A document recognizes attempts by its list of edits, which is much longer.
+    pub(super) fn awaits_attempts(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
+        cluster_view.metadata_service.catalog().protocol() >= Protocol::V11
+            && !cluster_view.merges_at_write(&self.target.entry)
+            && self.connected_for_ms(ctx, cluster_view).is_none_or(|ms| ms < HANDOVER_MS)
+    }
+
     /// Returns whether all nodes that may hold the key have been reachable for long enough to have exchanged their
     /// writes.
     pub(super) fn is_connected(&self, ctx: &StepContext, cluster_view: &ClusterView) -> bool {
@@ -43,9 +54,6 @@ impl Write {
         let heard_at = self.all_heard_at(ctx, membership);
         let mut others = self.primaries.iter().filter(|node| **node != ctx.config.node);
         let is_repaired = others.all(|node| membership.heard_for_ms(*node) >= REPAIR_MS_MAX);
-        if mutant!(ctx, UnpinsOnHeartbeat) {
-            return heard_at;
-        }
         if is_repaired { Millis(heard_at.0.saturating_sub(REPLICATION_MS_MAX)) } else { Millis(0) }
     }
 }

@@ -4,13 +4,12 @@
 //! order, because the order of the actors decides how versions are joined.
 
 use crate::base::id::RequestId;
-use crate::base::mutant::Mutant;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::plugin::{Base, PatchFormat, PluginAnswer, PluginCall, PluginSibling};
 use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Request};
 use crate::model::storage_key;
 use crate::model::three_way::fold;
-use crate::model::version::{Context, KeyState, codec};
+use crate::model::version::{Context, KeyState, SKEW_MS_MAX, codec};
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
 use crate::scenario::{Cluster, MockReply, named, values};
@@ -91,11 +90,13 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    pub(super) fn new(settings: &Settings, mutant: Option<Mutant>) -> Scene {
-        let mut cluster = Cluster::new(3);
+    pub(super) fn new(settings: &Settings) -> Scene {
+        Scene::on(Cluster::new(3), settings)
+    }
+
+    pub(super) fn on(mut cluster: Cluster, settings: &Settings) -> Scene {
         cluster.keyspace_with("k", settings.clone());
         cluster.plugin_override = plugin;
-        cluster.set_mutant(mutant);
         Scene { cluster, requests: 0 }
     }
 
@@ -103,6 +104,8 @@ impl Scene {
     pub(super) fn split_at(&mut self, document: &str) -> Editor {
         let create = self.put(document, Basis::Blind, None, None);
         self.send(0, &create);
+        // A younger document could be the successor of one that had a retry's first attempt.
+        self.cluster.advance(2 * SKEW_MS_MAX);
         self.set_links(false);
         self.read(0)
     }
@@ -265,32 +268,44 @@ impl Scene {
         delete
     }
 
+    /// Deletes what an editor has seen at a node that lacks later edits, and lets another node receive the delete.
+    pub(super) fn delete_beside(&mut self, [from, to]: [usize; 2], editor: Editor) {
+        self.delete_as(from, editor);
+        self.deliver(from, to);
+    }
+
     pub(super) fn await_collection(&mut self) {
         self.cluster.run_for(20_000);
         assert_eq!([0, 1, 2].map(|node| self.stored(node)), [None, None, None]);
     }
 }
 
-/// Checks what a scenario reads as once it has healed, and that each mutant changes that.
+/// Checks what a scenario reads as once it has healed.
 #[track_caller]
-pub(super) fn check(
+pub(super) fn check(settings: Settings, expected: &str, scenario: impl Fn(&mut Scene, [usize; 3])) {
+    check_on(|| Cluster::new(3), settings, expected, scenario);
+}
+
+/// The same before the cluster is finalized. Only then can one node store a checked write alone.
+#[track_caller]
+pub(super) fn check_unfinalized(
     settings: Settings,
     expected: &str,
-    mutants: &[Mutant],
     scenario: impl Fn(&mut Scene, [usize; 3]),
 ) {
-    let run = |order, mutant| {
-        let mut scene = Scene::new(&settings, mutant);
-        scenario(&mut scene, order);
-        scene.heal()
-    };
+    check_on(Cluster::unfinalized, settings, expected, scenario);
+}
+
+#[track_caller]
+fn check_on(
+    cluster: fn() -> Cluster,
+    settings: Settings,
+    expected: &str,
+    scenario: impl Fn(&mut Scene, [usize; 3]),
+) {
     for order in ORDERS {
-        assert_eq!(run(order, None), expected, "with the nodes {order:?}");
-    }
-    for mutant in mutants {
-        assert!(
-            ORDERS.iter().any(|order| run(*order, Some(*mutant)) != expected),
-            "{mutant:?} is not caught"
-        );
+        let mut scene = Scene::on(cluster(), &settings);
+        scenario(&mut scene, order);
+        assert_eq!(scene.heal(), expected, "with the nodes {order:?}");
     }
 }

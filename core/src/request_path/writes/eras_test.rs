@@ -2,7 +2,6 @@
 
 use super::document_scene_test::*;
 use crate::base::id::Millis;
-use crate::base::mutant::Mutant;
 use crate::base::ring::token;
 use crate::model::request::{Basis, Operation};
 use crate::model::storage_key;
@@ -11,7 +10,7 @@ use crate::model::version::{Context, Era, KeyState, Lineage, Shown};
 #[test]
 #[ignore = "long: runs many edits"]
 fn editors_keep_saving_beside_each_other() {
-    check(merge_at_write(), "ada=260 ben=260 cy=1 id=1", &[Mutant::EditorBeginsEra], |scene, [a, b, _]| {
+    check(merge_at_write(), "ada=260 ben=260 cy=1 id=1", |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         let mut ben = ada.clone();
         scene.update(a, "cy=1");
@@ -25,34 +24,30 @@ fn editors_keep_saving_beside_each_other() {
 
 #[test]
 fn a_new_era_waits_until_the_partition_heals() {
-    for mutant in [None, Some(Mutant::EraDuringPartition)] {
-        let scene = &mut Scene::new(&merge_at_write(), mutant);
-        choose_key_of_node_0(scene);
-        let crash_and_count = |scene: &mut Scene, number| {
-            scene.cluster.crash(0, true);
-            scene.cluster.boot(0);
-            scene.set_links(false);
-            scene.cluster.run_for(3_000);
-            scene.update(0, &format!("n={number}"));
-        };
-        scene.split_at("id=1");
-        scene.update(1, "ben=1");
-        for number in 1..=70 {
-            crash_and_count(scene, number);
-        }
-        assert_eq!(scene.heal() == "ben=1 id=1 n=70", mutant.is_none());
-        if mutant.is_none() {
-            // This write stores the join. An era waits until the other nodes have been heard since.
-            scene.update(0, "n=0");
-            scene.cluster.run_for(61_000);
-            let mut ada = scene.read(0);
-            scene.count(0, "n", 20);
-            scene.save(0, &mut ada, "ada=1");
-            assert_eq!(scene.heal(), "ada=1 ben=1 id=1 n=20");
-            let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
-            assert!(!Lineage::of_siblings(&siblings).is_long());
-        }
+    let scene = &mut Scene::new(&merge_at_write());
+    choose_key_of_node_0(scene);
+    let crash_and_count = |scene: &mut Scene, number| {
+        scene.cluster.crash(0, true);
+        scene.cluster.boot(0);
+        scene.set_links(false);
+        scene.cluster.run_for(3_000);
+        scene.update(0, &format!("n={number}"));
+    };
+    scene.split_at("id=1");
+    scene.update(1, "ben=1");
+    for number in 1..=70 {
+        crash_and_count(scene, number);
     }
+    assert_eq!(scene.heal(), "ben=1 id=1 n=70");
+    // This write stores the join. An era waits until the other nodes have been heard since.
+    scene.update(0, "n=0");
+    scene.cluster.run_for(61_000);
+    let mut ada = scene.read(0);
+    scene.count(0, "n", 20);
+    scene.save(0, &mut ada, "ada=1");
+    assert_eq!(scene.heal(), "ada=1 ben=1 id=1 n=20");
+    let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
+    assert!(!Lineage::of_siblings(&siblings).is_long());
 }
 
 fn era(scene: &Scene) -> Option<Era> {
@@ -96,7 +91,7 @@ fn choose_key_of_node_0(scene: &mut Scene) {
 /// Cuts node 0 off, unnoticed, just before it begins the document's first era, and again before its second.
 pub(super) fn race_with_era(expected: &str, scenario: impl Fn(&mut Scene)) {
     for has_era in [false, true] {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::new(&merge_at_write());
         if has_era {
             begin_era(scene);
         }
@@ -188,7 +183,7 @@ fn take_copy(scene: &mut Scene, node: usize) -> KeyState {
 #[test]
 #[ignore = "long: restarts a node many times"]
 fn three_eras_are_joined() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     lengthen_lineage(scene);
     scene.cluster.isolate(0);
     first_edit(scene, "ada=1");
@@ -207,7 +202,7 @@ fn three_eras_are_joined() {
 #[test]
 #[ignore = "long: restarts a node many times"]
 fn version_is_delayed_through_two_eras() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     lengthen_lineage(scene);
     scene.cluster.isolate(0);
     first_edit(scene, "ada=1");
@@ -227,7 +222,7 @@ fn version_is_delayed_through_two_eras() {
 
 #[test]
 fn concurrent_deletes_begin_no_era() {
-    check(merge_at_write(), "a=1 cy=1 id=1 new=1 x=1 y=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 cy=1 id=1 new=1 x=1 y=1", |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         scene.update(a, "cy=1");
         scene.save(a, &mut ada, "a=1");
@@ -243,7 +238,7 @@ fn concurrent_deletes_begin_no_era() {
 
 #[test]
 fn blind_put_continues_the_era() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     begin_era(scene);
     let before = era(scene);
     let blind = scene.put("ada=1", Basis::Blind, None, None);
@@ -258,7 +253,7 @@ fn blind_put_continues_the_era() {
 
 #[test]
 fn later_blind_put_wins_in_an_era() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     begin_era(scene);
     scene.set_links(false);
     for (node, value) in [(1, "x=1"), (2, "x=2 y=1"), (1, "y=2")] {
@@ -283,7 +278,7 @@ fn begin_era_without_node(scene: &mut Scene) {
 
 #[test]
 fn creation_is_joined_with_an_era() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     begin_era_without_node(scene);
     let blind = scene.put("ben=1", Basis::Blind, None, None);
     scene.send(2, &blind);
@@ -296,7 +291,7 @@ fn creation_is_joined_with_an_era() {
 
 #[test]
 fn abandoned_creation_is_hidden_beside_an_era() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     begin_era_without_node(scene);
     let blind = scene.put("ben=1", Basis::Blind, None, None);
     scene.send(2, &blind);
@@ -332,7 +327,7 @@ fn resolution_is_not_joined_by_a_guess() {
     // In the second, it has not seen that removal.
     for (round_of_ada, joined) in [(0, "ada=2 cy=1 id=1 x=1"), (1, "ada=2 cy=1 id=1")] {
         for order in ORDERS {
-            let scene = &mut Scene::new(&merge_at_write(), None);
+            let scene = &mut Scene::new(&merge_at_write());
             resolve_waiting_siblings(scene, order, round_of_ada);
             let shown = scene.heal();
             let mut values = Vec::from_iter(shown.split(" | "));

@@ -131,7 +131,7 @@ fn the_next_write_drops_long_expired_bytes_and_replicas_stay_equal() {
 
 #[test]
 fn retried_put_is_no_delete_once_expired() {
-    let scene = &mut Scene::new(&merge_at_read(), None);
+    let scene = &mut Scene::new(&merge_at_read());
     scene.set_links(false);
     let mut expiring = scene.put("a=1", Basis::Blind, None, None);
     let Operation::Put { ttl_ms, .. } = &mut expiring else { panic!() };
@@ -170,8 +170,9 @@ fn conditions_do_not_depend_on_collection() {
             let case = format!("{policy:?}, collects: {collects}");
             let mut cluster = Cluster::new(3);
             cluster.keyspace("k", policy.clone());
-            if !collects {
-                for node in &mut cluster.nodes {
+            for node in &mut cluster.nodes {
+                node.node_services.config.atomic_retry_window_ms = 1_000;
+                if !collects {
                     node.node_services.config.collect_period_ms = 0;
                 }
             }

@@ -142,7 +142,7 @@ impl FullReads {
             plan: ctx.plan,
             started_at: ctx.now,
             written_at: Millis(state.stamp().millis),
-            digest: state.digest(),
+            digest: state.digest_of_versions(),
             seen: state.seen(),
             missing,
             awaited: Vec::new(),

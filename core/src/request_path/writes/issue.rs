@@ -56,9 +56,23 @@ impl DotIssuer<'_> {
         let stamp = self.membership.issue_stamp(self.membership.wall_time(ctx.now), Stamp::default());
         let previous = match draft.destination {
             Destination::Object => known.last(dot.actor),
-            Destination::Hints(_) => last_dots.previous(ctx.config, &draft.target.storage_key, known, dot),
+            Destination::Hints(_) => last_dots.previous(&draft.target.storage_key, known, dot),
         };
         Some(Issued { dot, previous, stamp })
+    }
+
+    /// Like [`DotIssuer::issue`], for a write that may be checked, and then has a dot from its round.
+    pub(super) fn issue_for(
+        &mut self,
+        ctx: &mut StepContext,
+        write: &Write,
+        last_dots: &mut LastDots,
+        draft: &Draft,
+        known: &DotSet,
+    ) -> Option<Issued> {
+        let Some(dot) = write.checked_dot() else { return self.issue(ctx, last_dots, draft, known) };
+        let stamp = self.membership.issue_stamp(self.membership.wall_time(ctx.now), Stamp::default());
+        Some(Issued { dot, previous: known.last(dot.actor), stamp })
     }
 
     /// Lets the membership learn from a client's context, which may name dots that the draft does not know.
@@ -77,11 +91,8 @@ impl LastDots {
     /// still holds would claim its own replayed dots, and a merge would treat those as overwritten (R13). The
     /// span therefore starts there only if the key's last dot is both remembered and held. Otherwise it
     /// covers just the new dot.
-    fn previous(&mut self, config: &Config, object: &Bytes, known: &DotSet, dot: Dot) -> u64 {
+    fn previous(&mut self, object: &Bytes, known: &DotSet, dot: Dot) -> u64 {
         let held = known.last(dot.actor);
-        if mutant!(config, FallbackVouchesForAll) {
-            return held;
-        }
         if self.0.len() >= LAST_DOTS_MAX {
             self.0.clear();
         }

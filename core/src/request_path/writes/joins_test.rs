@@ -1,12 +1,11 @@
 //! Scenario tests of joins among several coordinators.
 
 use super::document_scene_test::*;
-use crate::base::mutant::Mutant;
 use crate::model::catalog::Settings;
 use crate::model::request::{Basis, Level, Operation, Outcome, Resolution, Want};
 use crate::model::version::{KeyState, Past};
 use crate::scenario::values;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// Lets `y` and `z` join the titles `a` and `b` in different orders.
 fn join_differently(scene: &mut Scene, [x, y, z]: [usize; 3]) {
@@ -34,7 +33,7 @@ pub(super) fn is_guess(scene: &mut Scene, node: usize, level: Level) -> bool {
 #[test]
 fn unreceived_input_brings_nothing_back() {
     for order @ [_, y, z] in ORDERS {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::new(&merge_at_write());
         join_differently(scene, order);
         scene.deliver(z, y);
         let mut editor = scene.read(y);
@@ -52,7 +51,7 @@ fn unreceived_input_brings_nothing_back() {
 fn two_writers_need_no_guess() {
     // In some orders, a third coordinator has created the document.
     for order @ [x, y, _] in ORDERS {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::new(&merge_at_write());
         scene.split_at("id=1");
         for round in 1..=3 {
             scene.update(x, &format!("x={round}"));
@@ -67,17 +66,13 @@ fn two_writers_need_no_guess() {
 
 #[test]
 fn three_coordinators_bring_nothing_back() {
-    let title = |nodes, mutant| {
-        let scene = &mut Scene::new(&merge_at_write(), mutant);
-        choose_different_titles(scene, nodes);
-        scene.heal()
-    };
     // `b` and `new` are concurrent, so either may win.
     for order in ORDERS {
-        let shown = title(order, None);
+        let scene = &mut Scene::new(&merge_at_write());
+        choose_different_titles(scene, order);
+        let shown = scene.heal();
         assert!(["title=b y=1 z=2", "title=new y=1 z=2"].contains(&shown.as_str()), "{order:?}: {shown}");
     }
-    assert!(ORDERS.iter().any(|order| title(*order, Some(Mutant::StepSpansJoin)) == "title=a y=1 z=2"));
 }
 
 /// Adds a field as a sibling, and lets a client merge the two.
@@ -95,7 +90,7 @@ fn resolve_by_hand(scene: &mut Scene, node: usize, field: &str) {
 #[test]
 fn two_resolutions_bring_nothing_back() {
     for order @ [x, _, z] in ORDERS {
-        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() }, None);
+        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() });
         choose_different_titles(scene, order);
         resolve_by_hand(scene, x, "ada=1");
         resolve_by_hand(scene, z, "ben=1");
@@ -108,7 +103,7 @@ fn two_resolutions_bring_nothing_back() {
 #[test]
 fn only_a_guess_is_reported() {
     for resolutions in 0..=2 {
-        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() }, None);
+        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() });
         scene.split_at("id=1");
         for node in 0..3 {
             scene.update(node, &format!("n{node}=1"));
@@ -126,7 +121,7 @@ fn only_a_guess_is_reported() {
 
 #[test]
 fn long_partition_needs_no_guess() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     scene.split_at("id=1");
     // A failover is long over, so no value is kept for it.
     scene.cluster.run_for(15_000);
@@ -139,7 +134,7 @@ fn long_partition_needs_no_guess() {
 
 #[test]
 fn dropped_join_is_remembered() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     scene.split_at("id=1");
     let past = |scene: &Scene| {
         let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
@@ -167,7 +162,7 @@ fn dropped_join_is_remembered() {
 /// then. Returns what the healed key reads as, and what it should.
 fn random_history(seed: u64, steps: usize) -> (String, String) {
     let rng = &mut StdRng::seed_from_u64(seed);
-    let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() }, None);
+    let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() });
     let mut editors = vec![(scene.split_at("id=1"), 0); 3];
     let mut expected = "id=1".to_owned();
     let sides = rng.random_range(2..=3);

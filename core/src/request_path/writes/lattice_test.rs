@@ -2,8 +2,7 @@
 
 use crate::base::id::{ClientTicket, Millis, RequestId};
 use crate::base::key::SortRange;
-use crate::base::mutant::Mutant;
-use crate::model::catalog::{Change, DeleteSemantics, Policy, Protocol, Settings};
+use crate::model::catalog::{Change, DeleteSemantics, Policy, Settings};
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{
     ApplyOptions, Basis, Item, Level, MERGED_BYTES_MAX, Operation, Outcome, Presence, Problem, QueryAnswer,
@@ -12,7 +11,6 @@ use crate::model::request::{
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{KeyState, codec};
-use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
 use crate::protocol::event::{Effect, Event};
 use crate::protocol::message::Message;
 use crate::scenario::*;
@@ -127,18 +125,13 @@ fn a_dead_coordinator_is_replaced() {
 
 #[test]
 fn an_operation_sees_what_its_coordinator_missed() {
-    let answer = |mutant| {
-        let (mut cluster, [first, second, _]) = cluster_with(settings(None));
-        cluster.set_mutant(mutant);
-        set_connected(&mut cluster, first, false);
-        add(&mut cluster, second, "missed");
-        // Hints and read repairs do not arrive.
-        cluster.holds = |_, message| matches!(message, Message::Replicate { .. } | Message::Hint { .. });
-        set_connected(&mut cluster, first, true);
-        add(&mut cluster, first, "next").result
-    };
-    assert_eq!(answer(None), "missed next");
-    assert_eq!(answer(Some(Mutant::OperationOnOwnCopy)), "next");
+    let (mut cluster, [first, second, _]) = cluster_with(settings(None));
+    set_connected(&mut cluster, first, false);
+    add(&mut cluster, second, "missed");
+    // Hints and read repairs do not arrive.
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. } | Message::Hint { .. });
+    set_connected(&mut cluster, first, true);
+    assert_eq!(add(&mut cluster, first, "next").result, "missed next");
 }
 
 #[test]
@@ -276,22 +269,17 @@ fn a_value_expires_with_its_last_put() {
 /// A replica whose clock is behind still counts in the old window when the new one reaches it.
 #[test]
 fn a_slow_clock_joins_no_old_window() {
-    let next_window = |mutant| {
-        let (mut cluster, [first, _, slow]) = cluster_with(settings(Some(WINDOW_MS)));
-        cluster.set_mutant(mutant);
-        add(&mut cluster, first, "old");
-        cluster.ahead_ms[slow] = -100;
-        cluster.run_for(WINDOW_MS);
-        set_connected(&mut cluster, slow, false);
-        assert_eq!(add(&mut cluster, slow, "late").result, "late old");
-        assert_eq!(add(&mut cluster, first, "new").result, "new");
-        set_connected(&mut cluster, slow, true);
-        query(&mut cluster, slow, "");
-        cluster.run_for(WINDOW_MS / 2);
-        query(&mut cluster, first, "").result
-    };
-    assert_eq!(next_window(None), "new");
-    assert_eq!(next_window(Some(Mutant::ExpiryByClockAlone)), "late new old");
+    let (mut cluster, [first, _, slow]) = cluster_with(settings(Some(WINDOW_MS)));
+    add(&mut cluster, first, "old");
+    cluster.ahead_ms[slow] = -100;
+    cluster.run_for(WINDOW_MS);
+    set_connected(&mut cluster, slow, false);
+    assert_eq!(add(&mut cluster, slow, "late").result, "late old");
+    assert_eq!(add(&mut cluster, first, "new").result, "new");
+    set_connected(&mut cluster, slow, true);
+    query(&mut cluster, slow, "");
+    cluster.run_for(WINDOW_MS / 2);
+    assert_eq!(query(&mut cluster, first, "").result, "new");
 }
 
 #[test]
@@ -314,27 +302,6 @@ fn an_expired_key_is_collected_and_can_be_written_again() {
     assert_eq!([0, 1, 2].map(|node| stored(&cluster, node)), [None, None, None]);
     assert_eq!(add(&mut cluster, 0, "b").result, "b");
     assert_eq!(query(&mut cluster, 1, "").result, "b");
-}
-
-#[test]
-fn expiry_needs_protocol_8() {
-    let mut cluster = Cluster::new(3);
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::V7);
-    cluster.keyspace_with("k", settings(None));
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::V8);
-    let expiring = ApplyOptions { ttl_ms: Some(WINDOW_MS), ..ApplyOptions::default() };
-    let refused = cluster.request(0, Level::All, operation(&cluster, "a", expiring));
-    assert!(
-        matches!(refused, Outcome::Failed(Problem::InvalidArgument { field: "ttl_ms", .. })),
-        "{refused:?}"
-    );
-    let change = Change { ttl_ms: Some(Some(WINDOW_MS)), ..Change::default() };
-    let reply = cluster
-        .admin_request(0, AdminRequest::UpdateKeyspace { name: "k".into(), change, if_revision: None });
-    assert!(
-        matches!(&reply, AdminReply::Failed(AdminProblem::Refused(why)) if why.contains("finalize")),
-        "{reply:?}"
-    );
 }
 
 #[test]
@@ -406,7 +373,8 @@ fn a_put_that_would_exceed_the_limit_is_refused() {
     // This put adds nothing, so it fits. Its context must not cover what its client has not seen.
     let context = cluster.wrote(1, Level::All, &large("a"), Basis::Unsaid).context;
     let delete = Operation::Delete { basis: Basis::Context(context), request_id: RequestId([9; 16]) };
-    wrote(cluster.request(0, Level::All, delete));
+    let refused = cluster.request(0, Level::All, delete);
+    assert!(matches!(refused, Outcome::Failed(Problem::Changed { .. })), "{refused:?}");
     wrote(cluster.request(2, Level::All, operation(&cluster, "f", ApplyOptions::default())));
     assert_eq!(query(&mut cluster, 0, "").result.len(), 4 * 900_001 + 1);
 }

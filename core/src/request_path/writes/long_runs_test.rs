@@ -4,10 +4,9 @@ use super::document_scene_test::*;
 use super::joins_test::is_guess;
 use super::pins::REPAIR_MS_MAX;
 use crate::base::id::RequestId;
-use crate::base::mutant::Mutant;
 use crate::model::request::{Level, Operation, UpdateRun};
 use crate::model::version::{EDITS_MAX, KeyState, Past};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// After this long, the failover is over, and no values are kept for it.
 const FAILOVER_MS: u64 = 15_000;
@@ -43,7 +42,7 @@ fn log_bytes(scene: &Scene, node: usize) -> usize {
 
 #[test]
 fn retried_removal_counts() {
-    check(merge_at_write(), "id=1 n=70", &[Mutant::NoUndoLog], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1 n=70", |scene, [a, b, _]| {
         retry_removal(scene, a, b);
         scene.count(a, "n", 70);
     });
@@ -51,7 +50,7 @@ fn retried_removal_counts() {
 
 #[test]
 fn log_outlasts_takeovers_and_joins() {
-    check(merge_at_write(), "id=1 m=9 n=9", &[Mutant::NoUndoLog], |scene, [a, b, c]| {
+    check(merge_at_write(), "id=1 m=9 n=9", |scene, [a, b, c]| {
         retry_removal(scene, a, b);
         for _ in 0..3 {
             scene.count(a, "n", 9);
@@ -65,7 +64,7 @@ fn log_outlasts_takeovers_and_joins() {
 
 #[test]
 fn inherited_log_outlasts_large_edits() {
-    check(merge_at_write(), "id=1 m=2 n=9", &[Mutant::NoUndoLog], |scene, [a, b, c]| {
+    check(merge_at_write(), "id=1 m=2 n=9", |scene, [a, b, c]| {
         retry_removal(scene, a, b);
         scene.count(a, "n", 9);
         scene.count(c, "m", 1);
@@ -81,7 +80,7 @@ fn inherited_log_outlasts_large_edits() {
 #[test]
 fn silence_starts_a_log() {
     for (silence_ms, may_be_retried) in [(0, false), (500, true)] {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::new(&merge_at_write());
         scene.update(0, "id=1");
         let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
         let actor = siblings.iter().next().unwrap().0.actor;
@@ -102,7 +101,7 @@ fn silence_starts_a_log() {
 
 #[test]
 fn rerun_counts() {
-    check(merge_at_write(), "count=11 n=9", &[Mutant::NoUndoLog], |scene, [a, b, _]| {
+    check_unfinalized(merge_at_write(), "count=11 n=9", |scene, [a, b, _]| {
         scene.split_at("count=0");
         scene.cluster.run_for(FAILOVER_MS);
         let id = scene.request_id();
@@ -116,7 +115,7 @@ fn rerun_counts() {
 
 #[test]
 fn log_lasts_as_long_as_edit_ids() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     retry_removal(scene, 0, 1);
     scene.count(0, "n", EDITS_MAX - 1);
     assert_eq!(scene.heal(), "id=1 n=1023");
@@ -127,7 +126,7 @@ fn log_lasts_as_long_as_edit_ids() {
 
 #[test]
 fn only_an_outage_starts_a_log() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     scene.count(0, "n", 20);
     assert_eq!(log_bytes(scene, 0), 0);
     scene.cut_off(2);
@@ -137,7 +136,7 @@ fn only_an_outage_starts_a_log() {
 
 #[test]
 fn log_outlasts_an_idle_outage() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     scene.cut_off(2);
     scene.count(0, "n", 20);
     let bytes = log_bytes(scene, 0);
@@ -151,7 +150,7 @@ fn log_outlasts_an_idle_outage() {
 fn write_between_two_retries_keeps_its_place() {
     let expected = "card=2 id=1 n=9 status=shipped";
     for is_new in [false, true] {
-        check(merge_at_write(), expected, &[Mutant::ReplaysFirstAttempt], |scene, [a, b, _]| {
+        check(merge_at_write(), expected, |scene, [a, b, _]| {
             if !is_new {
                 scene.split_at("id=1");
             }
@@ -173,7 +172,7 @@ fn write_between_two_retries_keeps_its_place() {
 
 #[test]
 fn write_after_a_rerun_beats_its_first_attempt() {
-    check(merge_at_write(), "count=12 n=9 status=shipped", &[], |scene, [a, b, _]| {
+    check_unfinalized(merge_at_write(), "count=12 n=9 status=shipped", |scene, [a, b, _]| {
         scene.split_at("count=0");
         scene.cluster.run_for(FAILOVER_MS);
         let (id, ship) = (scene.request_id(), scene.patch("status=shipped"));
@@ -191,7 +190,7 @@ fn write_after_a_rerun_beats_its_first_attempt() {
 
 #[test]
 fn inseparable_resend_is_not_applied_twice() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     scene.split_at("id=1");
     scene.cluster.run_for(FAILOVER_MS);
     let tea = scene.patch("tea=1");
@@ -207,7 +206,7 @@ fn inseparable_resend_is_not_applied_twice() {
 #[test]
 fn displaced_retry_is_reported() {
     for is_log_full in [false, true] {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::new(&merge_at_write());
         scene.split_at("id=1");
         scene.cluster.run_for(FAILOVER_MS);
         let ship = scene.patch("status=shipped");
@@ -226,7 +225,7 @@ fn displaced_retry_is_reported() {
 
 #[test]
 fn replay_starts_before_a_joined_attempt() {
-    check(merge_at_write(), "id=1 m=1 n=1", &[], |scene, [a, b, c]| {
+    check(merge_at_write(), "id=1 m=1 n=1", |scene, [a, b, c]| {
         scene.split_at("id=1");
         for (node, change) in [(a, "tea=1"), (b, "tea=")] {
             let patch = scene.patch(change);
@@ -241,7 +240,7 @@ fn replay_starts_before_a_joined_attempt() {
 
 #[test]
 fn shared_attempt_is_separated() {
-    check(merge_at_write(), "id=1 m=1 n=9", &[Mutant::NoUndoLog], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1 m=1 n=9", |scene, [a, b, _]| {
         retry_removal(scene, a, b);
         scene.count(a, "n", 9);
         scene.deliver(a, b);
@@ -252,7 +251,7 @@ fn shared_attempt_is_separated() {
 
 #[test]
 fn fork_point_before_an_attempt_is_restored() {
-    check(merge_at_write(), "id=1 m=2 n=3", &[Mutant::NoUndoLog], |scene, [a, b, c]| {
+    check(merge_at_write(), "id=1 m=2 n=3", |scene, [a, b, c]| {
         scene.split_at("id=1");
         scene.cluster.run_for(FAILOVER_MS);
         scene.update(c, "tea=1");
@@ -282,7 +281,7 @@ fn cross_retries(scene: &mut Scene, a: usize, b: usize, changes: [&str; 2]) {
 
 #[test]
 fn crossed_removals_count() {
-    check(merge_at_write(), "id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1", |scene, [a, b, _]| {
         scene.split_at("id=1 milk=0 tea=0");
         cross_retries(scene, a, b, ["milk=", "tea="]);
     });
@@ -290,7 +289,7 @@ fn crossed_removals_count() {
 
 #[test]
 fn crossed_retries_undo_no_later_write() {
-    check(merge_at_write(), "id=1 milk=3", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1 milk=3", |scene, [a, b, _]| {
         scene.split_at("id=1 milk=0 tea=0");
         cross_retries(scene, a, b, ["milk=2", "tea=2"]);
         scene.update(a, "tea=");
@@ -300,7 +299,7 @@ fn crossed_retries_undo_no_later_write() {
 
 #[test]
 fn joined_write_waits_for_a_crossed_retry() {
-    check(merge_at_write(), "id=1 k=1 m=1 milk=2 n=3 tea=3", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1 k=1 m=1 milk=2 n=3 tea=3", |scene, [a, b, _]| {
         scene.split_at("id=1 milk=0 tea=0");
         scene.count(b, "n", 3);
         cross_retries(scene, a, b, ["milk=2", "tea=2"]);
@@ -315,7 +314,7 @@ fn joined_write_waits_for_a_crossed_retry() {
 /// steps, and so can cross. Returns what the healed key reads as, and what it should.
 fn random_history(seed: u64) -> (String, String) {
     let rng = &mut StdRng::seed_from_u64(seed);
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     let mut expected = scene.split_at("id=1").document;
     scene.cluster.run_for(rng.random_range(0..2) * FAILOVER_MS);
     let sides = rng.random_range(2..=3);

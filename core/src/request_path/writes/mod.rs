@@ -1,11 +1,11 @@
 //! The writes that this node coordinates: puts, deletes, operations, write-backs and lattice checkpoints.
 //!
 //! ```text
-//!   Preparing ── a dot ─▶ Replicating ── W durable ─▶ (Counting) ─▶ reply
+//!   Preparing ── a dot ─▶ Replicating ── W durable ─▶ reply
 //! ```
 //!
 //! Until a write has a dot, the module of its policy in `flows` decides each step, and `driver` performs it. The rest
-//! is the same in all policies.
+//! is the same in all policies. A checked write takes its steps within a round of Paxos (see `driver::checked`).
 //!
 //! Every write gets exactly one outcome. Until it has a dot, it can be rejected with nothing stored. After
 //! that, the outcome is either W durable copies or
@@ -26,6 +26,9 @@ mod eras_test;
 #[cfg(test)]
 mod expiry_test;
 mod flows;
+mod forgotten;
+#[cfg(test)]
+mod forgotten_test;
 mod full_reads;
 mod issue;
 #[cfg(test)]
@@ -34,7 +37,6 @@ mod joins_test;
 mod lattice_test;
 #[cfg(test)]
 mod long_runs_test;
-mod mutants;
 #[cfg(test)]
 mod partitions_test;
 mod peer_reads;
@@ -47,6 +49,8 @@ mod replication;
 mod retry_partitions_test;
 #[cfg(test)]
 mod retry_test;
+#[cfg(test)]
+mod session_test;
 mod shown_values;
 #[cfg(test)]
 mod successors_test;
@@ -68,15 +72,16 @@ use crate::model::target::Target;
 use crate::model::version::{
     Context, DotSet, EditId, KeyState, Parent, RequestMark, SeenMarks, SeenRequests, Siblings,
 };
-use crate::request_path::admitted::Admitted;
+use crate::request_path::admitted::{Admitted, Evaluated};
 use crate::request_path::attempt::{Attempt, Found};
+use crate::request_path::coverage::Coverage;
 use crate::request_path::origin::Origin;
 use crate::runtime::draft::{Destination, Issued};
 use crate::runtime::step::{Actions, Numbered, Tasks};
 use bytes::Bytes;
 use change::Change;
 use condition::Condition;
-use driver::{Probe, Running, SharedReads, Task};
+use driver::{Batch, Checked, Probe, Running, SharedReads, Task};
 use flows::Shared;
 use replication::Replication;
 use std::collections::BTreeMap;
@@ -87,8 +92,8 @@ const RETRY_AFTER_MS: u32 = 50;
 
 /// Follow-up actions that the node performs for the write component.
 pub(crate) enum Action {
-    /// Read a key until its state covers `at_least`, then call [`Writes::on_pre_read`].
-    PreRead { write: OpId, admitted: Admitted, at_least: Context },
+    /// Read a key until its state has this coverage, then call [`Writes::on_pre_read`].
+    PreRead { write: OpId, admitted: Admitted, coverage: Coverage },
     /// Merge the result of a pre-read into the key's draft.
     Learn { target: Target, destination: Destination, state: KeyState },
     /// Pass the key's draft to [`Writes::apply`], then store it. Only a new `lww` write does not need the
@@ -98,6 +103,12 @@ pub(crate) enum Action {
     Mark(Target, Vec<NodeId>),
     /// Write an entry to a keyspace's conflict log, then call [`Writes::on_logged`].
     Log { write: OpId, keyspace: String, level: Level, ttl_ms: u64, entry: Box<LogEntry> },
+    /// Queue a checked write for its key's next round. `entry` is the node that its client has called.
+    Propose { write: OpId, target: Target, deadline: Millis, entry: NodeId },
+    /// Call [`Writes::evaluate`] for this storage key.
+    Evaluate(Bytes),
+    /// Give a round the result of its evaluation.
+    Evaluated(OpId, Evaluated),
 }
 
 /// A client's write that must be routed again, because its key moved to other nodes before anything was
@@ -117,6 +128,8 @@ pub(crate) struct Writes {
     recent: Recent,
     shared_reads: SharedReads,
     probes: BTreeMap<OpId, Probe>,
+    /// The checked writes that are being evaluated, by storage key.
+    batches: BTreeMap<Bytes, Box<Batch>>,
     tasks: Tasks<Task>,
     pub(crate) shared: Shared,
     pub(crate) write_backs: WriteBacks,
@@ -147,12 +160,15 @@ struct Write {
     merged_context: Option<Context>,
     /// The condition of a conditional write.
     condition: Option<Condition>,
+    /// Set if Paxos orders the write.
+    checked: Option<Box<Checked>>,
     change: Change,
     /// The id by which a document recognizes the write when it is sent again.
     edit: Option<EditId>,
     /// In a keyspace that merges at write, the versions from which this node computed the value. Its state may lack
     /// them by the time that the value is stored: a newer version has arrived, or a write to its disk has failed.
     inputs: Option<Box<Siblings>>,
+    began_at: Millis,
     deadline: Millis,
     /// The deadline in node uptime. No dot is issued after it.
     until_ms: u64,
@@ -160,7 +176,7 @@ struct Write {
 }
 
 /// The parts of a reply that only some writes have.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct ReplyDetails {
     /// Why the value could not be validated, if it was not.
     unvalidated: Option<String>,
@@ -175,6 +191,8 @@ struct ReplyDetails {
 /// What is known of a write once it has a dot.
 struct AppliedWrite {
     issued: Issued,
+    /// When the key was created, if its versions record that.
+    created: Millis,
     /// What the client has seen after the write.
     seen: DotSet,
     /// What the client's next write descends from, if the keyspace keeps ancestors.
@@ -192,6 +210,7 @@ impl AppliedWrite {
     fn new(issued: Issued, seen: DotSet, siblings: usize) -> AppliedWrite {
         AppliedWrite {
             issued,
+            created: Millis(0),
             seen,
             parent: None,
             marks: SeenMarks::default(),
@@ -203,9 +222,9 @@ impl AppliedWrite {
 }
 
 impl Write {
-    /// Returns whether the client says that it has sent the write before.
+    /// Returns whether the client says that it has sent the write before, and another attempt may take effect too.
     fn is_retry(&self) -> bool {
-        self.attempt.is_some_and(|attempt| attempt.is_retry())
+        self.checked.is_none() && self.attempt.is_some_and(|attempt| attempt.is_retry())
     }
 
     /// Returns whether this is a retry, or a first attempt that was so slow that the key already knows of its retry.
@@ -231,7 +250,7 @@ impl Write {
         match found {
             Found::New => Ok(None),
             Found::Applied(issued) => Ok(Some(issued)),
-            Found::Reused(_) => Err(Problem::RequestIdReused),
+            Found::Reused => Err(Problem::RequestIdReused),
             Found::Unknown => Err(self.first_attempt_unknown()),
         }
     }

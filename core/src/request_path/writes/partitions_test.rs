@@ -2,7 +2,6 @@
 
 use super::document_scene_test::*;
 use super::pins::REPLICATION_MS_MAX;
-use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Settings};
 use crate::model::leaf::SlotCounts;
 use crate::model::plugin::PluginCall;
@@ -27,7 +26,7 @@ fn retry_elsewhere(scene: &mut Scene, [cut_off, other, _]: [usize; 3], changes: 
 #[test]
 fn abandoned_attempt_undoes_no_delete() {
     for settings in [merge_at_write(), merge_at_read()] {
-        check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, nodes| {
+        check(settings, GONE, |scene, nodes| {
             retry_elsewhere(scene, nodes, &["tea=1"]);
             scene.delete(nodes[1]);
         });
@@ -36,8 +35,7 @@ fn abandoned_attempt_undoes_no_delete() {
 
 #[test]
 fn stacked_attempts_undo_no_delete() {
-    let mutants = [Mutant::ShowsStackedAttempts, Mutant::RetryKeepsFirstAttempt];
-    check(merge_at_write(), GONE, &mutants, |scene, nodes| {
+    check(merge_at_write(), GONE, |scene, nodes| {
         retry_elsewhere(scene, nodes, &["tea=1", "milk=1", "eggs=1"]);
         // Only the key's context still knows of the retries.
         scene.count(nodes[1], "n", 65);
@@ -48,7 +46,7 @@ fn stacked_attempts_undo_no_delete() {
 #[test]
 fn attempt_after_a_delete_undoes_no_later_one() {
     for is_retry in [false, true] {
-        check(merge_at_write(), GONE, &[], |scene, [a, b, _]| {
+        check(merge_at_write(), GONE, |scene, [a, b, _]| {
             scene.split_at("id=1");
             scene.update(a, "old=1");
             scene.delete(a);
@@ -95,7 +93,7 @@ fn await_write_back(scene: &mut Scene, a: usize, c: usize) {
 #[test]
 fn write_back_undoes_no_delete() {
     for settings in with_write_backs() {
-        check(settings, GONE, &[], |scene, [a, b, c]| {
+        check(settings, GONE, |scene, [a, b, c]| {
             split_with_siblings(scene, a, b);
             scene.delete(b);
             await_write_back(scene, a, c);
@@ -111,7 +109,7 @@ fn write_back_undoes_no_delete() {
 #[test]
 fn write_back_adds_nothing_to_a_successor() {
     for settings in with_write_backs() {
-        check(settings, "id=2", &[], |scene, [a, b, c]| {
+        check(settings, "id=2", |scene, [a, b, c]| {
             split_with_siblings(scene, a, b);
             scene.delete(b);
             scene.update(b, "id=2");
@@ -123,7 +121,7 @@ fn write_back_adds_nothing_to_a_successor() {
 #[test]
 fn attempt_after_a_write_back_undoes_no_delete() {
     for settings in with_write_backs() {
-        check(settings, GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
+        check(settings, GONE, |scene, [a, b, c]| {
             split_with_siblings(scene, a, b);
             let editor = scene.read(b);
             let put = scene.edit(&editor, "tea=1");
@@ -137,7 +135,7 @@ fn attempt_after_a_write_back_undoes_no_delete() {
 
 #[test]
 fn abandoned_retry_undoes_no_delete() {
-    check(merge_at_write(), GONE, &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, c]| {
+    check(merge_at_write(), GONE, |scene, [a, b, c]| {
         scene.set_links(false);
         let create = scene.put("id=1", Basis::Blind, None, None);
         scene.send(a, &create);
@@ -149,7 +147,7 @@ fn abandoned_retry_undoes_no_delete() {
 
 #[test]
 fn retry_undoes_no_delete_of_its_first_attempt() {
-    check(merge_at_write(), GONE, &[Mutant::ShowsAbandonedAttempt], |scene, nodes| {
+    check(merge_at_write(), GONE, |scene, nodes| {
         retry_elsewhere(scene, nodes, &["tea=1"]);
         scene.delete(nodes[0]);
     });
@@ -158,27 +156,47 @@ fn retry_undoes_no_delete_of_its_first_attempt() {
 #[test]
 fn delete_covers_attempts_that_its_node_lacks() {
     for settings in [merge_at_write(), merge_at_read()] {
-        for deleter in [1, 2] {
-            check(settings.clone(), GONE, &[Mutant::ReplacesUnreceived], |scene, nodes| {
+        for receiver in [1, 2] {
+            check(settings.clone(), GONE, |scene, nodes| {
                 // These are more than a context names.
                 retry_elsewhere(
                     scene,
                     nodes,
                     &["a=1", "b=1", "c=1", "d=1", "e=1", "f=1", "g=1", "h=1", "i=1"],
                 );
-                let basis = Basis::Context(scene.read(nodes[0]).context);
-                let delete = Operation::Delete { basis, request_id: scene.request_id() };
-                scene.send(nodes[deleter], &delete);
+                let reader = scene.read(nodes[0]);
+                scene.delete_beside([nodes[2], nodes[receiver]], reader);
             });
         }
     }
 }
 
 #[test]
+fn a_delete_that_would_leave_the_document_is_refused() {
+    let mut scene = Scene::new(&merge_at_write());
+    let mut ada = scene.split_at("id=1");
+    scene.heal();
+    let stale = ada.clone();
+    scene.update(0, "ben=1");
+    scene.save(0, &mut ada, "ada=1");
+    let patch = scene.patch("cy=1");
+    let of_patch = scene.send(0, &patch);
+    for context in [stale.context, ada.context, of_patch] {
+        let (basis, before) = (Basis::Context(context), scene.stored(0));
+        let delete = Operation::Delete { basis, request_id: scene.request_id() };
+        let outcome = scene.cluster.request(0, Level::Keyspace, delete);
+        assert!(matches!(outcome, Outcome::Failed(Problem::Changed { .. })), "{outcome:?}");
+        assert_eq!(scene.stored(0), before);
+    }
+    scene.delete(0);
+    assert_eq!(scene.heal(), GONE);
+}
+
+#[test]
 fn delete_hides_retries_during_the_partition() {
     for settings in [merge_at_write(), merge_at_read()] {
         for (deleter, saves_first) in [(1, false), (1, true), (2, false), (2, true)] {
-            check(settings.clone(), "id=2", &[], |scene, nodes @ [a, b, c]| {
+            check(settings.clone(), "id=2", |scene, nodes @ [a, b, c]| {
                 retry_elsewhere(scene, nodes, &["tea=1", "milk=1"]);
                 let mut ada = scene.read(a);
                 if saves_first {
@@ -198,7 +216,7 @@ fn delete_hides_retries_during_the_partition() {
 #[test]
 fn put_hides_a_retry_during_the_partition() {
     for settings in [merge_at_write(), merge_at_read()] {
-        check(settings, "ben=1 id=1", &[], |scene, nodes @ [a, b, _]| {
+        check(settings, "ben=1 id=1", |scene, nodes @ [a, b, _]| {
             retry_elsewhere(scene, nodes, &["tea=1"]);
             let mut ada = scene.read(a);
             scene.save(b, &mut ada, "tea=");
@@ -210,7 +228,7 @@ fn put_hides_a_retry_during_the_partition() {
 
 #[test]
 fn named_attempt_is_not_replayed_onto_its_retry() {
-    check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", &[], |scene, nodes @ [a, b, c]| {
+    check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", |scene, nodes @ [a, b, c]| {
         retry_elsewhere(scene, nodes, &["tea=1"]);
         scene.deliver(b, c);
         let (mut ada, mut cy) = (scene.read(a), scene.read(c));
@@ -224,7 +242,7 @@ fn named_attempt_is_not_replayed_onto_its_retry() {
 
 #[test]
 fn put_and_get_name_the_same_requests() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     let mut ada = scene.split_at("id=1");
     for number in 0..12 {
         scene.save(0, &mut ada, &format!("n={number}"));
@@ -234,7 +252,7 @@ fn put_and_get_name_the_same_requests() {
 
 #[test]
 fn attempt_without_its_value_is_not_merged_twice() {
-    let scene = &mut Scene::new(&merge_at_read(), None);
+    let scene = &mut Scene::new(&merge_at_read());
     scene.set_links(false);
     // A failover is long over, so no value is kept for it.
     scene.cluster.run_for(15_000);
@@ -253,7 +271,7 @@ fn attempt_without_its_value_is_not_merged_twice() {
 #[test]
 fn abandoned_delete_hides_no_successor() {
     let settings = Settings { delete_semantics: DeleteSemantics::DeleteWins, ..merge_at_write() };
-    check(settings, "id=2", &[Mutant::ShowsAbandonedAttempt], |scene, [a, b, _]| {
+    check(settings, "id=2", |scene, [a, b, _]| {
         scene.split_at("id=1");
         let delete = scene.delete(a);
         scene.retry(b, &delete);
@@ -263,7 +281,7 @@ fn abandoned_delete_hides_no_successor() {
 
 #[test]
 fn put_after_a_repeated_delete_is_joined() {
-    check(merge_at_write(), "ada=1 ben=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "ada=1 ben=1", |scene, [a, b, _]| {
         scene.split_at("id=1");
         let delete = scene.delete(a);
         scene.update(a, "ben=1");
@@ -274,7 +292,7 @@ fn put_after_a_repeated_delete_is_joined() {
 
 #[test]
 fn retry_of_a_collected_delete_has_its_lineage() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     let create = scene.put("id=1", Basis::Blind, None, None);
     let basis = Basis::Context(scene.send(0, &create));
     let delete = Operation::Delete { basis, request_id: scene.request_id() };
@@ -291,7 +309,7 @@ fn retry_of_a_collected_delete_has_its_lineage() {
 
 #[test]
 fn creations_after_a_repeated_delete_are_joined() {
-    check(merge_at_write(), "ada=1 ben=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "ada=1 ben=1", |scene, [a, b, _]| {
         scene.split_at("id=1");
         let delete = scene.delete(a);
         let mut ada = Editor { document: String::new(), context: scene.attempt(a, &delete, Some(50)) };
@@ -303,7 +321,7 @@ fn creations_after_a_repeated_delete_are_joined() {
 
 #[test]
 fn edit_beneath_an_attempt_survives() {
-    check(merge_at_write(), "id=1 milk=1 tea=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1 milk=1 tea=1", |scene, [a, b, _]| {
         scene.split_at("id=1");
         scene.update(a, "milk=1");
         let patch = scene.patch("tea=1");
@@ -314,7 +332,7 @@ fn edit_beneath_an_attempt_survives() {
 
 #[test]
 fn edit_beneath_an_attempt_survives_a_delete() {
-    check(merge_at_write(), "id=1 milk=1 tea=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1 milk=1 tea=1", |scene, [a, b, _]| {
         let ada = scene.split_at("id=1");
         // The delete has not seen this edit, so `update-wins` keeps the whole document.
         scene.update(a, "milk=1");
@@ -327,7 +345,7 @@ fn edit_beneath_an_attempt_survives_a_delete() {
 
 #[test]
 fn hidden_attempt_is_gone_for_everyone() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     retry_elsewhere(scene, [0, 1, 2], &["tea=1"]);
     scene.delete(1);
     scene.deliver(0, 1);
@@ -341,7 +359,7 @@ fn hidden_attempt_is_gone_for_everyone() {
 
 #[test]
 fn attempt_that_arrives_during_collection_stays_hidden() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     scene.set_links(false);
     let create = scene.put("id=1", Basis::Blind, None, None);
     scene.send(0, &create);
@@ -367,7 +385,7 @@ fn attempt_that_arrives_during_collection_stays_hidden() {
 
 #[test]
 fn hidden_attempt_fails_no_condition() {
-    check(merge_at_write(), "id=2", &[], |scene, nodes| {
+    check(merge_at_write(), "id=2", |scene, nodes| {
         // So many retries would have the context forget them, if nothing depended on it.
         retry_elsewhere(scene, nodes, &["a=1", "b=1", "c=1", "d=1", "e=1", "f=1", "g=1", "h=1"]);
         scene.count(nodes[1], "n", 65);
@@ -391,10 +409,10 @@ fn retry_after_payment(scene: &mut Scene, a: usize, b: usize) {
 
 #[test]
 fn abandoned_attempt_reverts_nothing() {
-    check(merge_at_write(), "card=1 id=1 status=shipped", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "card=1 id=1 status=shipped", |scene, [a, b, _]| {
         retry_after_payment(scene, a, b)
     });
-    check(merge_at_write(), "card=1 id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "card=1 id=1", |scene, [a, b, _]| {
         retry_after_payment(scene, a, b);
         scene.update(b, "status=");
     });
@@ -402,21 +420,16 @@ fn abandoned_attempt_reverts_nothing() {
 
 #[test]
 fn retry_keeps_its_place_among_other_edits() {
-    check(
-        merge_at_write(),
-        "card=1 id=1 n=9 status=shipped",
-        &[Mutant::ReplaysFirstAttempt],
-        |scene, [a, b, _]| {
-            retry_after_payment(scene, a, b);
-            scene.count(a, "n", 9);
-        },
-    );
+    check(merge_at_write(), "card=1 id=1 n=9 status=shipped", |scene, [a, b, _]| {
+        retry_after_payment(scene, a, b);
+        scene.count(a, "n", 9);
+    });
 }
 
 #[test]
 fn joined_retries_keep_their_order() {
     let settings = Settings { ancestors: 16, ..merge_at_write() };
-    check(settings, "b=2 c=1 id=1 status=shipped", &[], |scene, [a, b, c]| {
+    check(settings, "b=2 c=1 id=1 status=shipped", |scene, [a, b, c]| {
         scene.split_at("id=1");
         let (pay, ship) = (scene.patch("status=paid"), scene.patch("status=shipped"));
         scene.send(a, &ship);
@@ -433,7 +446,7 @@ fn joined_retries_keep_their_order() {
 
 #[test]
 fn joined_attempts_are_left_out_together() {
-    check(merge_at_write(), "id=1 n=6 status=shipped tea=1 x=1 y=1 z=1", &[], |scene, [a, b, c]| {
+    check(merge_at_write(), "id=1 n=6 status=shipped tea=1 x=1 y=1 z=1", |scene, [a, b, c]| {
         scene.split_at("id=1");
         // A failover is long over, so the value between the two attempts is not pinned.
         scene.cluster.run_for(15_000);
@@ -457,7 +470,7 @@ fn joined_attempts_are_left_out_together() {
 
 #[test]
 fn attempt_outlasts_large_rewrites() {
-    check(merge_at_write(), "card=1 id=1", &[Mutant::AttemptsUnpinned], |scene, [a, b, _]| {
+    check(merge_at_write(), "card=1 id=1", |scene, [a, b, _]| {
         retry_after_payment(scene, a, b);
         scene.fill_undo_log(a);
         scene.update(a, "status=");
@@ -466,7 +479,7 @@ fn attempt_outlasts_large_rewrites() {
 
 #[test]
 fn retries_cross_in_both_directions() {
-    check(merge_at_write(), "id=1 m=9 n=9", &[Mutant::ReplaysResends], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1 m=9 n=9", |scene, [a, b, _]| {
         scene.split_at("id=1");
         let (tea, milk) = (scene.patch("tea=1"), scene.patch("milk=1"));
         scene.send(a, &tea);
@@ -483,7 +496,7 @@ fn retries_cross_in_both_directions() {
 #[test]
 fn both_sides_build_on_one_creation() {
     for settings in [merge_at_write(), merge_at_read()] {
-        check(settings, "a=2 b=2", &[Mutant::ReplaysResends], |scene, [a, b, _]| {
+        check(settings, "a=2 b=2", |scene, [a, b, _]| {
             scene.set_links(false);
             let create = scene.put("a=1 b=1 c=1", Basis::Blind, None, None);
             scene.send(a, &create);
@@ -496,7 +509,7 @@ fn both_sides_build_on_one_creation() {
 
 #[test]
 fn creation_beside_a_delete_is_joined() {
-    check(merge_at_write(), "ben=2 id=1 m=20 n=6", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "ben=2 id=1 m=20 n=6", |scene, [a, b, _]| {
         scene.split_at("id=1");
         // A failover is long over, so node `a` does not keep the value that is deleted.
         scene.cluster.run_for(15_000);
@@ -515,7 +528,7 @@ fn creation_beside_a_delete_is_joined() {
 
 #[test]
 fn attempt_stays_out_of_a_successor() {
-    check(merge_at_write(), "id=2 note=1", &[Mutant::ReplaysResends], |scene, nodes @ [a, b, _]| {
+    check(merge_at_write(), "id=2 note=1", |scene, nodes @ [a, b, _]| {
         retry_elsewhere(scene, nodes, &["tea=1"]);
         scene.update(a, "note=1");
         scene.delete(b);
@@ -525,7 +538,7 @@ fn attempt_stays_out_of_a_successor() {
 
 #[test]
 fn joined_attempt_stays_out_of_a_successor() {
-    check(merge_at_write(), "a=1 b=1 id=2", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 b=1 id=2", |scene, [a, b, _]| {
         scene.set_links(false);
         let create = scene.put("tea=1", Basis::Blind, None, None);
         scene.send(a, &create);
@@ -541,7 +554,7 @@ fn joined_attempt_stays_out_of_a_successor() {
 
 #[test]
 fn editor_changes_sides() {
-    check(merge_at_write(), "a=1 b=1 ben=1 c=1 id=1", &[Mutant::ReplacesUnreceived], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 b=1 ben=1 c=1 id=1", |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         scene.update(a, "ben=1");
         for (node, change) in [(a, "a=1"), (b, "b=1"), (a, "c=1")] {
@@ -552,7 +565,7 @@ fn editor_changes_sides() {
 
 #[test]
 fn unreceived_version_undoes_no_delete() {
-    check(merge_at_write(), GONE, &[], |scene, [a, b, c]| {
+    check(merge_at_write(), GONE, |scene, [a, b, c]| {
         let mut ada = scene.split_at("id=1");
         scene.save(a, &mut ada, "a=1");
         scene.save(b, &mut ada, "b=1");
@@ -563,8 +576,7 @@ fn unreceived_version_undoes_no_delete() {
 
 #[test]
 fn editor_brings_a_retry_to_its_first_attempt() {
-    let mutants = [Mutant::JoinsUnreceivedAttempt, Mutant::ReplacesUnreceived];
-    check(merge_at_write(), "ben=2 id=1", &mutants, |scene, nodes @ [a, b, _]| {
+    check(merge_at_write(), "ben=2 id=1", |scene, nodes @ [a, b, _]| {
         retry_elsewhere(scene, nodes, &["tea=1"]);
         let (mut ada, mut ben) = (scene.read(b), scene.read(a));
         scene.save(a, &mut ben, "ben=1");
@@ -575,7 +587,7 @@ fn editor_brings_a_retry_to_its_first_attempt() {
 
 #[test]
 fn editor_brings_a_first_attempt_before_its_retry() {
-    check(merge_at_write(), "id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "id=1", |scene, [a, b, _]| {
         let ada = scene.split_at("id=1");
         let put = scene.edit(&ada, "tea=1");
         scene.send(a, &put);
@@ -587,7 +599,7 @@ fn editor_brings_a_first_attempt_before_its_retry() {
 
 #[test]
 fn editors_bring_both_attempts_to_a_third_node() {
-    check(merge_at_write(), "ben=2 id=1", &[Mutant::JoinsUnreceivedAttempt], |scene, nodes @ [a, b, c]| {
+    check(merge_at_write(), "ben=2 id=1", |scene, nodes @ [a, b, c]| {
         retry_elsewhere(scene, nodes, &["tea=1"]);
         let (mut ada, mut ben) = (scene.read(a), scene.read(b));
         scene.save(c, &mut ada, "tea=");
@@ -598,7 +610,7 @@ fn editors_bring_both_attempts_to_a_third_node() {
 
 #[test]
 fn merged_editor_brings_a_first_attempt() {
-    check(merge_at_write(), "ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "ben=1 cy=1 id=1", |scene, [a, b, _]| {
         let ada = scene.split_at("id=1");
         let put = scene.edit(&ada, "tea=1");
         scene.send(a, &put);
@@ -612,7 +624,7 @@ fn merged_editor_brings_a_first_attempt() {
 
 #[test]
 fn write_before_a_merge_ends_no_wait() {
-    check(merge_at_write(), "ben=3 cy=1 id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "ben=3 cy=1 id=1", |scene, [a, b, _]| {
         let ada = scene.split_at("id=1");
         let mut ben = ada.clone();
         scene.save(b, &mut ben, "ben=1");
@@ -631,7 +643,7 @@ fn write_before_a_merge_ends_no_wait() {
 #[test]
 fn editor_brings_a_patch_before_its_retry() {
     for (was_stored, expected) in [(true, "ben=1 cy=1 id=1"), (false, "ben=1 cy=1 id=1 tea=1")] {
-        check(merge_at_write(), expected, &[], |scene, [a, b, _]| {
+        check(merge_at_write(), expected, |scene, [a, b, _]| {
             scene.split_at("id=1");
             scene.update(a, "cy=1");
             let patch = scene.patch("tea=1");
@@ -652,7 +664,7 @@ fn editor_brings_a_patch_before_its_retry() {
 
 #[test]
 fn attempt_that_arrives_during_a_merge_erases_nothing() {
-    check(merge_at_write(), "ben=1 id=1 tea=2", &[], |scene, [a, b, c]| {
+    check(merge_at_write(), "ben=1 id=1 tea=2", |scene, [a, b, c]| {
         let editor = scene.split_at("id=1");
         let (put, other) = (scene.edit(&editor, "tea=1"), scene.edit(&editor, "ben=1"));
         scene.send(c, &other);
@@ -680,7 +692,7 @@ fn attempt_that_arrives_during_a_merge_erases_nothing() {
 
 #[test]
 fn merged_editor_uncovers_nothing() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     let mut ada = scene.split_at("id=1");
     scene.save(0, &mut ada, "ada=1");
     scene.save(1, &mut ada, "ada=2");
@@ -694,7 +706,7 @@ fn merged_editor_uncovers_nothing() {
 
 #[test]
 fn merged_editor_keeps_a_first_attempt_known() {
-    check(merge_at_write(), "ben=2 cy=1 id=1", &[], |scene, [a, b, c]| {
+    check(merge_at_write(), "ben=2 cy=1 id=1", |scene, [a, b, c]| {
         retry_elsewhere(scene, [a, c, b], &["tea=1"]);
         let mut ada = scene.read(a);
         scene.save(b, &mut ada, "tea=");
@@ -708,7 +720,7 @@ fn merged_editor_keeps_a_first_attempt_known() {
 #[test]
 fn retired_writes_are_not_awaited() {
     let settings = Settings { write_back_delay_ms: Some(1), ..merge_at_write() };
-    let scene = &mut Scene::new(&settings, None);
+    let scene = &mut Scene::new(&settings);
     // Each actor's last write is a write-back, which has no edit id.
     for round in 0..3 {
         for node in 0..3 {

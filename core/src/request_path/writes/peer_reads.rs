@@ -34,5 +34,8 @@ pub(super) fn state_in(answer: &ReadAnswer, target: &Target) -> Option<KeyState>
     let (ReadAnswer::State(Some(record)) | ReadAnswer::Rebuilding(Some(record))) = answer else {
         return None;
     };
-    codec::state(record).ok().filter(|state| state.kind() == target.entry.settings.policy.kind())
+    codec::state(record)
+        .map(KeyState::without_consensus)
+        .ok()
+        .filter(|state| state.kind() == target.entry.settings.policy.kind())
 }

@@ -2,7 +2,6 @@
 
 use super::document_scene_test::*;
 use super::eras_test::{first_edit, race_with_era};
-use crate::base::mutant::Mutant;
 use crate::model::catalog::Settings;
 use crate::model::request::Basis;
 
@@ -38,12 +37,12 @@ fn abandon_attempt(scene: &mut Scene, [a, b, c]: [usize; 3], acknowledged: Optio
 
 #[test]
 fn attempt_stays_hidden_in_later_eras() {
-    check(merge_at_write(), "id=2 n=70", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+    check(merge_at_write(), "id=2 n=70", |scene, order @ [a, b, _]| {
         abandon_attempt(scene, order, None);
         resolve_across_eras(scene, a, b);
         scene.count(a, "n", 70);
     });
-    check(merge_at_write(), GONE, &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+    check(merge_at_write(), GONE, |scene, order @ [a, b, _]| {
         abandon_attempt(scene, order, None);
         for _ in 0..25 {
             resolve_across_eras(scene, a, b);
@@ -56,7 +55,7 @@ fn attempt_stays_hidden_in_later_eras() {
 
 #[test]
 fn attempt_stays_hidden_beside_a_lagging_write() {
-    check(merge_at_write(), GONE, &[Mutant::EraForgetsWrites], |scene, order @ [a, b, c]| {
+    check(merge_at_write(), GONE, |scene, order @ [a, b, c]| {
         abandon_attempt(scene, order, None);
         resolve_across_eras(scene, a, b);
         let reader = scene.read(a);
@@ -81,17 +80,17 @@ fn abandon_attempt_beside_editor(scene: &mut Scene, [a, b, c]: [usize; 3]) -> Ed
 #[test]
 fn era_may_begin_at_a_lagging_node() {
     // Ada's merged save is concurrent with the delete, and so stays.
-    check(merge_at_write(), "ada=1 cy=1 id=1", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+    check(merge_at_write(), "ada=1 cy=1 id=1", |scene, order @ [a, b, _]| {
         let mut ada = abandon_attempt_beside_editor(scene, order);
         scene.save(b, &mut ada, "ada=2");
         let reader = scene.read(b);
-        scene.delete_as(a, reader);
+        scene.delete_beside([b, a], reader);
     });
 }
 
 #[test]
 fn lagging_writes_pass_replaced_eras_on() {
-    check(merge_at_write(), GONE, &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+    check(merge_at_write(), GONE, |scene, order @ [a, b, _]| {
         let mut ada = abandon_attempt_beside_editor(scene, order);
         scene.save(b, &mut ada, "ada=2");
         let siblings = scene.read(b);
@@ -104,25 +103,20 @@ fn lagging_writes_pass_replaced_eras_on() {
 
 #[test]
 fn delete_beside_an_editor_is_remembered() {
-    check(
-        merge_at_write(),
-        "ada=2 cy=1 eve=1 id=1",
-        &[Mutant::EraForgetsWrites],
-        |scene, order @ [a, b, _]| {
-            let mut ada = abandon_attempt_beside_editor(scene, order);
-            scene.delete(b);
-            scene.save(b, &mut ada, "ada=2");
-            scene.update(b, "eve=0");
-            scene.deliver(a, b);
-            scene.update(b, "eve=1");
-        },
-    );
+    check(merge_at_write(), "ada=2 cy=1 eve=1 id=1", |scene, order @ [a, b, _]| {
+        let mut ada = abandon_attempt_beside_editor(scene, order);
+        scene.delete(b);
+        scene.save(b, &mut ada, "ada=2");
+        scene.update(b, "eve=0");
+        scene.deliver(a, b);
+        scene.update(b, "eve=1");
+    });
 }
 
 #[test]
 fn attempt_stays_hidden_beside_an_editor() {
     for order @ [a, b, c] in ORDERS {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::new(&merge_at_write());
         abandon_attempt(scene, order, None);
         resolve_across_eras(scene, a, b);
         scene.deliver(a, c);
@@ -150,7 +144,7 @@ fn both_sides_begin_an_era() {
 fn put_if_absent_keeps_replaced_eras() {
     let settings = Settings { r: 1, ..merge_at_write() };
     for has_read in [false, true] {
-        check(settings.clone(), "id=3", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+        check_unfinalized(settings.clone(), "id=3", |scene, order @ [a, b, _]| {
             let basis = if has_read { Basis::Unchanged(scene.read(a).context) } else { Basis::Absent };
             abandon_attempt(scene, order, None);
             resolve_across_eras(scene, a, b);
@@ -163,7 +157,7 @@ fn put_if_absent_keeps_replaced_eras() {
 
 #[test]
 fn merged_put_keeps_replaced_eras() {
-    check(merge_at_write(), "ben=2 cy=2 id=2", &[Mutant::EraForgetsWrites], |scene, order @ [a, b, _]| {
+    check(merge_at_write(), "ben=2 cy=2 id=2", |scene, order @ [a, b, _]| {
         abandon_attempt(scene, order, None);
         resolve_across_eras(scene, a, b);
         let mut ben = scene.read(a);
@@ -174,7 +168,7 @@ fn merged_put_keeps_replaced_eras() {
 
 #[test]
 fn hidden_attempt_begins_no_era() {
-    check(merge_at_write(), "cy=2 dan=2 id=2", &[], |scene, order @ [a, b, c]| {
+    check(merge_at_write(), "cy=2 dan=2 id=2", |scene, order @ [a, b, c]| {
         abandon_attempt(scene, order, None);
         resolve_across_eras(scene, a, b);
         scene.deliver(c, a);
@@ -185,7 +179,7 @@ fn hidden_attempt_begins_no_era() {
 
 #[test]
 fn later_era_hides_no_acknowledged_edit() {
-    check(merge_at_write(), "ben=1 eve=1 id=1", &[], |scene, order @ [a, b, _]| {
+    check(merge_at_write(), "ben=1 eve=1 id=1", |scene, order @ [a, b, _]| {
         abandon_attempt(scene, order, Some("eve=1"));
         resolve_across_eras(scene, a, b);
         scene.delete(a);

@@ -12,7 +12,7 @@
 
 use super::driver::{Running, State};
 use super::relay::Relays;
-use super::{Action, Displaced, Writes, mutants};
+use super::{Action, Displaced, Writes};
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
 use crate::base::ring::WriteRole;
@@ -54,7 +54,7 @@ impl Writes {
         // not count as a primary's copy.
         let lacks_copy =
             draft.destination != Destination::Object && cluster_view.holds(ctx.config.node, &draft.target);
-        let part = self.blind_writes_alone(ctx, draft).map(|part| codec::record(&KeyState::Causal(part)));
+        let part = self.blind_writes_alone(draft).map(|part| codec::record(&KeyState::Causal(part)));
         let record = part.as_ref().unwrap_or(record);
         let (op, markers) = self.send(ctx, cluster_view, (&draft.target, record), &draft.unsent, lacks_copy);
         let is_whole = part.is_none();
@@ -66,7 +66,7 @@ impl Writes {
 
     /// Returns a draft's unsent writes without the other siblings, if they are all new and blind. A write with a
     /// context travels with the whole state, because its context may cover versions that those siblings replaced.
-    fn blind_writes_alone(&self, ctx: &StepContext, draft: &Draft) -> Option<Siblings> {
+    fn blind_writes_alone(&self, draft: &Draft) -> Option<Siblings> {
         let Some(KeyState::Causal(siblings)) = draft.state() else { return None };
         let is_plain = draft.destination == Destination::Object && draft.target.keeps_plain_siblings();
         if !is_plain || siblings.len() <= draft.unsent.len() {
@@ -80,16 +80,12 @@ impl Writes {
                 return None;
             };
             let has_context = !write.seen().is_empty() || applied_write.seen.first_attempts() > 0;
-            if has_context || write.earlier.is_some() {
+            if has_context || write.earlier.is_some() || write.checked.is_some() {
                 return None;
             }
             seen.join(&applied_write.issued.claim());
         }
-        let part = siblings.part(seen)?;
-        if mutant!(ctx, PartClaimsSiblings) {
-            return Siblings::from_parts(siblings.seen().clone(), part.iter().cloned().collect());
-        }
-        Some(part)
+        siblings.part(seen)
     }
 
     /// Sends a state under the current plan. With `to_self`, this node also receives it like any other
@@ -111,19 +107,17 @@ impl Writes {
                 unreachable!("a write is sent with its dot");
             };
             *replication = Some(op);
-            let first = cluster_view.requirement(target, write.need);
-            let first = mutants::requirement(ctx, cluster_view, write, first);
-            let second = cluster_view
-                .second_requirement(target, write.need)
-                .filter(|_| !mutant!(ctx, JoinWritesOldSetOnly));
+            let mut first = cluster_view.requirement(target, write.need);
+            if mutant!(ctx, RemoteCountsAsLocal) {
+                first = Requirement::of_any(first.needed, cluster_view.primaries(target).clone());
+            }
+            let second = cluster_view.second_requirement(target, write.need);
             let is_remote = |it: &Requirement| it.primaries.iter().any(|node| cluster_view.is_remote(*node));
             awaits_remote |= is_remote(&first) || second.iter().any(is_remote);
-            let mut tracker = QuorumTracker::of(first, second, write.sloppy);
-            tracker.counts_messages = mutant!(ctx, DuplicateAcksCounted);
-            trackers.push((*id, tracker));
+            trackers.push((*id, QuorumTracker::of(first, second, write.sloppy)));
             left_ms = left_ms.min(write.deadline.since(ctx.now));
         }
-        let mut holders = Holders::of(ctx, cluster_view, target);
+        let mut holders = Holders::of(cluster_view, target);
         let relays = cluster_view.replica_map(target).spans_datacenters().then(|| {
             let awaited_ms = awaits_remote.then_some(left_ms);
             Relays::send(ctx, cluster_view, op, (target, record), &holders, awaited_ms)
@@ -148,9 +142,6 @@ impl Writes {
         let is_primary = replication.quorum.primary_of(own).is_some();
         let mut markers = self.track(ctx, cluster_view, op, replication, &holders.counted);
         markers.extend(unreached.into_iter().flatten().filter(|_| is_primary));
-        if mutant!(ctx, AckWithoutOwnWrite) {
-            self.acknowledged(ctx, cluster_view, op, own);
-        }
         (op, markers)
     }
 
@@ -163,7 +154,7 @@ impl Writes {
         (target, record): (&Target, &Record),
         coordinator: Option<(NodeId, OpId)>,
     ) -> Vec<NodeId> {
-        let (op, own, mut holders) = (ctx.op(), ctx.config.node, Holders::of(ctx, cluster_view, target));
+        let (op, own, mut holders) = (ctx.op(), ctx.config.node, Holders::of(cluster_view, target));
         holders.keep_local(cluster_view);
         ctx.counters.relayed_states += 1;
         for (to, op) in holders.recipients(cluster_view, op).filter(|(to, _)| *to != own) {
@@ -237,9 +228,6 @@ impl Writes {
     ) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
         replication.relays.iter_mut().for_each(|relays| relays.acknowledged(cluster_view, node));
-        for other in mutants::acknowledged_with(ctx, cluster_view, &replication.quorum, node) {
-            self.count_durable(ctx, cluster_view, op, other);
-        }
         self.count_durable(ctx, cluster_view, op, node);
         self.forget_if_over(ctx, op);
     }
@@ -315,16 +303,16 @@ pub(super) struct Holders<'a> {
 }
 
 impl<'a> Holders<'a> {
-    fn of(ctx: &StepContext, cluster_view: &ClusterView<'a>, target: &Target) -> Holders<'a> {
+    fn of(cluster_view: &ClusterView<'a>, target: &Target) -> Holders<'a> {
         let replica_map = cluster_view.replica_map(target);
         let first = replica_map.primaries(target.token);
         let mut holders = Holders { counted: Cow::Borrowed(first), uncounted: Vec::new() };
         if let Some((others, duty)) = replica_map.other_primaries(target.token) {
             let further = others.iter().copied().filter(|node| !first.contains(node));
-            let counts = duty == WriteRole::Quorum && !mutant!(ctx, JoinWritesOldSetOnly);
-            match counts || mutant!(ctx, CopyCountsAsAck) {
-                true => holders.counted.to_mut().extend(further),
-                false => holders.uncounted.extend(further),
+            if duty == WriteRole::Quorum {
+                holders.counted.to_mut().extend(further);
+            } else {
+                holders.uncounted.extend(further);
             }
         }
         holders

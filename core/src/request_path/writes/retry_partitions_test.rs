@@ -2,8 +2,10 @@
 
 use super::retry_test::{ID, blind_put, context_of, retry, send, send_retry};
 use crate::base::id::RequestId;
-use crate::model::catalog::Policy;
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::request::{Basis, Level, Operation, Request};
+use crate::model::storage_key;
+use crate::model::version::{KeyState, codec};
 use crate::scenario::{Cluster, values};
 
 fn isolated_nodes() -> Cluster {
@@ -15,7 +17,12 @@ fn isolated_nodes() -> Cluster {
 }
 
 fn heal(cluster: &mut Cluster) {
+    heal_except(cluster, None);
+}
+
+fn heal_except(cluster: &mut Cluster, isolated: Option<usize>) {
     cluster.blocked_links.clear();
+    isolated.into_iter().for_each(|node| cluster.isolate(node));
     for node in 0..3 {
         cluster.boot(node);
     }
@@ -68,16 +75,54 @@ fn replacing_any_attempt_replaces_all() {
 }
 
 #[test]
+fn a_key_lists_more_requests_only_while_a_node_is_away() {
+    let mut cluster = isolated_nodes();
+    let mut basis = Basis::Blind;
+    let mut listed_after_writes = |cluster: &mut Cluster| {
+        for _ in 0..40 {
+            basis = context_of(cluster.put(0, Level::One, "v", basis.clone()));
+        }
+        let key = storage_key::object(KeyspaceEntry::id_of("k"), b"key");
+        [0, 1, 2].map(|node| match cluster.disks[node].get(&key).map(codec::state) {
+            Some(Ok(KeyState::Causal(siblings))) => siblings.done().iter().len(),
+            _ => 0,
+        })
+    };
+    assert_eq!(listed_after_writes(&mut cluster), [32, 0, 0]);
+    heal(&mut cluster);
+    assert_eq!(listed_after_writes(&mut cluster), [32; 3]);
+    cluster.run_for(11_000);
+    assert_eq!(listed_after_writes(&mut cluster), [8; 3]);
+}
+
+#[test]
+fn a_third_side_does_not_shorten_the_list() {
+    let (mut cluster, [mut basis, _]) = store_twice(false);
+    for _ in 0..20 {
+        basis = context_of(cluster.put(0, Level::One, "v2", basis));
+    }
+    cluster.advance(5);
+    let third = context_of(cluster.put(2, Level::One, "old", Basis::Blind));
+    cluster.wrote(2, Level::One, "other", third);
+    heal_except(&mut cluster, Some(1));
+    assert_eq!(cluster.get(0, Level::Quorum).siblings.len(), 2);
+    heal(&mut cluster);
+    let mut shown = values(&cluster.get(0, Level::All));
+    shown.sort();
+    assert_eq!(shown, ["other", "v2"]);
+}
+
+#[test]
 fn each_side_remembers_its_replaced_requests() {
     for (seen, writer) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         let (mut cluster, contexts) = store_twice(false);
         let mut basis = contexts[seen].clone();
-        for _ in 0..8 {
+        for _ in 0..32 {
             basis = context_of(cluster.put(writer, Level::One, "v2", basis));
         }
-        // The other side keeps its attempt, and replaces eight newer versions beside it.
+        // The other side keeps its attempt, and replaces 32 newer versions beside it.
         let mut basis = Basis::Blind;
-        for _ in 0..9 {
+        for _ in 0..33 {
             cluster.advance(5);
             basis = context_of(cluster.put(1 - writer, Level::One, "other", basis));
         }

@@ -1,7 +1,6 @@
 //! Scenario tests of retries: through the same node, through another, and after a restart (R19).
 
 use crate::base::id::{ClientTicket, RequestId};
-use crate::base::mutant::Mutant;
 use crate::model::catalog::Policy;
 use crate::model::recent::{KEPT_MS, REQUESTS_MAX};
 use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness};
@@ -60,7 +59,14 @@ pub(super) fn send(cluster: &mut Cluster, node: usize, request: Request) -> Outc
     cluster.next_ticket += 1;
     cluster.queue.push_back((node, Event::Client { ticket, request }));
     cluster.run();
-    cluster.outcomes.remove(&ticket).expect("it is answered")
+    // A retry at a node that is cut off waits for its read.
+    for _ in 0..100 {
+        if let Some(outcome) = cluster.outcomes.remove(&ticket) {
+            return outcome;
+        }
+        cluster.advance(10);
+    }
+    panic!("the request is not answered")
 }
 
 fn delete(cluster: &mut Cluster, node: usize) {
@@ -243,6 +249,8 @@ fn retries_keep_the_context_small() {
         ));
         let context = cluster.get(0, Level::Quorum).context;
         cluster.wrote(0, Level::Quorum, "v", Basis::Context(context));
+        // A busier key could not rule out that it has forgotten the next first attempt.
+        cluster.run_for(200);
     }
     assert_eq!(stored_context(&cluster, 0).first_attempts(), 64);
     cluster.boot(2);
@@ -252,26 +260,21 @@ fn retries_keep_the_context_small() {
 
 #[test]
 fn a_busy_key_keeps_room_for_retries() {
-    let is_ever_full = |mutant| {
-        let mut cluster = Cluster::new(3);
-        cluster.keyspace("k", Policy::Siblings);
-        cluster.set_mutant(mutant);
-        let (mut most, mut basis) = (0, Basis::Blind);
-        for number in 0..100 {
-            // The key is written between the start of each GC round and its arrival.
-            cluster.holds = |_, message| matches!(message, Message::TombstoneGc(..));
-            cluster.run_for(300);
-            let mut request = blind_put(Level::All, "v", RequestId([number; 16]));
-            let Operation::Put { basis: sent, .. } = &mut request.operation else { panic!() };
-            *sent = basis;
-            basis = context_of(send(&mut cluster, 0, Request { retry_of_ms_ago: Some(1), ..request }));
-            cluster.release();
-            most = most.max(stored_context(&cluster, 0).first_attempts());
-        }
-        most == 64
-    };
-    assert!(!is_ever_full(None));
-    assert!(is_ever_full(Some(Mutant::BusyKeyKeepsAttempts)));
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Siblings);
+    let (mut most, mut basis) = (0, Basis::Blind);
+    for number in 0..100 {
+        // The key is written between the start of each GC round and its arrival.
+        cluster.holds = |_, message| matches!(message, Message::TombstoneGc(..));
+        cluster.run_for(300);
+        let mut request = blind_put(Level::All, "v", RequestId([number; 16]));
+        let Operation::Put { basis: sent, .. } = &mut request.operation else { panic!() };
+        *sent = basis;
+        basis = context_of(send(&mut cluster, 0, Request { retry_of_ms_ago: Some(1), ..request }));
+        cluster.release();
+        most = most.max(stored_context(&cluster, 0).first_attempts());
+    }
+    assert!(most < 64, "{most}");
 }
 
 /// Returns the key's context on a node's disk.
@@ -338,14 +341,6 @@ fn an_id_with_another_request_is_refused_by_every_node_after_its_version_has_gon
 }
 
 #[test]
-fn a_reused_id_that_passes_for_a_retry_is_noticed() {
-    let mut cluster = begin(&Policy::Siblings);
-    cluster.nodes[1].node_services.config.mutant = Some(Mutant::ReusedIdIsARetry);
-    assert!(matches!(reuse(&mut cluster, 1, false), Outcome::Wrote(_)));
-    assert_ne!(cluster.get(2, Level::All).presence, Presence::Found, "acknowledged, and not stored");
-}
-
-#[test]
 fn an_id_survives_that_its_write_was_uncertain() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
@@ -379,19 +374,6 @@ fn a_retry_that_cannot_read_its_key_is_uncertain_and_the_next_one_has_no_second_
     );
     cluster.damage[0].clear();
     assert!(matches!(put(&mut cluster), Outcome::Wrote(third) if third.dot == first.dot));
-}
-
-#[test]
-fn a_retry_that_takes_effect_elsewhere_is_noticed() {
-    for policy in [Policy::Siblings, Policy::Lww] {
-        let mut cluster = begin(&policy);
-        cluster.nodes[1].node_services.config.mutant = Some(Mutant::RetryElsewhereTakesEffect);
-        delete(&mut cluster, 0);
-        cluster.advance(50);
-        again(&mut cluster, 1, "v1", 100);
-        // Other replicas of siblings still know the request, and drop its second attempt.
-        assert_eq!(cluster.get(1, Level::One).presence, Presence::Found, "{policy:?}");
-    }
 }
 
 /// After a burst fills the table of request ids, the node must not reject writes forever.

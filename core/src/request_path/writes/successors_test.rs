@@ -2,7 +2,6 @@
 
 use super::document_scene_test::*;
 use super::eras_test::begin_era;
-use crate::base::mutant::Mutant;
 use crate::model::catalog::Settings;
 use crate::model::plugin::{PluginAnswer, PluginCall};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem};
@@ -11,7 +10,7 @@ use crate::scenario::MockReply;
 #[test]
 fn stale_editor_changes_sides() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    check(settings, "note=2 title=new", &[], |scene, [a, b, c]| {
+    check(settings, "note=2 title=new", |scene, [a, b, c]| {
         scene.update(a, "item=old title=old");
         let mut ada = scene.read(a);
         scene.delete(b);
@@ -31,7 +30,7 @@ fn stale_editor_changes_sides() {
 fn shared_delete_copies_nothing_into_a_successor() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
     for (is_cut_off, has_era) in [(false, false), (true, false), (true, true)] {
-        check(settings.clone(), "note=1 title=new", &[], |scene, [a, b, _]| {
+        check(settings.clone(), "note=1 title=new", |scene, [a, b, _]| {
             if has_era {
                 begin_era(scene);
             } else {
@@ -67,9 +66,8 @@ fn delete_without_merge(scene: &mut Scene, [merger, deleter, _]: [usize; 3]) -> 
 #[test]
 fn editors_delete_copies_nothing_into_a_successor() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    let mutants = [Mutant::AwaitsCollectedWrites];
     for reads_merge in [false, true] {
-        check(settings.clone(), "note=1 title=new", &mutants, |scene, nodes @ [a, b, _]| {
+        check(settings.clone(), "note=1 title=new", |scene, nodes @ [a, b, _]| {
             let mut ben = delete_without_merge(scene, nodes);
             scene.update(b, "item=old title=old");
             let mut ada = scene.read(b);
@@ -93,7 +91,7 @@ fn editors_delete_copies_nothing_into_a_successor() {
 #[test]
 fn stale_put_joins_a_successor_of_a_stale_delete() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    check(settings, "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
+    check(settings, "note=1 title=new", |scene, [a, b, _]| {
         scene.update(a, "item=old title=old");
         let (mut ada, mut eve) = (scene.read(a), scene.read(a));
         scene.update(a, "cy=1");
@@ -114,7 +112,7 @@ fn stale_put_joins_a_successor_of_a_stale_delete() {
 
 #[test]
 fn creations_after_one_delete_await_no_merge() {
-    check(merge_at_write(), "ada=1 ben=1 cy=1 eve=1 id=1", &[], |scene, nodes @ [_, b, c]| {
+    check(merge_at_write(), "ada=1 ben=1 cy=1 eve=1 id=1", |scene, nodes @ [_, b, c]| {
         let mut ben = delete_without_merge(scene, nodes);
         scene.update(b, "ada=1");
         scene.save(c, &mut ben, "ben=1");
@@ -125,7 +123,7 @@ fn creations_after_one_delete_await_no_merge() {
 
 #[test]
 fn editor_outlives_a_deleted_merge() {
-    check(merge_at_write(), "b=1 ben=1 id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "b=1 ben=1 id=1", |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         scene.update(a, "cy=1");
         scene.save(a, &mut ada, "a=1");
@@ -137,7 +135,7 @@ fn editor_outlives_a_deleted_merge() {
 
 #[test]
 fn successor_of_an_editors_delete_is_joined() {
-    check(merge_at_write(), "a=1 cy=1 id=1 n=9", &[Mutant::SuccessorNeedsBase], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 cy=1 id=1 n=9", |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         scene.update(a, "cy=1");
         scene.save(a, &mut ada, "a=1");
@@ -150,14 +148,15 @@ fn successor_of_an_editors_delete_is_joined() {
 
 #[test]
 fn successor_waits_for_its_editors_merge() {
-    check(merge_at_write(), "a=1 ben=2 cy=1 id=1 new=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 ben=2 cy=1 id=1 new=1", |scene, [a, b, c]| {
         let mut ada = scene.split_at("id=1");
         let mut ben = ada.clone();
         scene.update(a, "cy=1");
         scene.save(b, &mut ben, "ben=1");
         scene.save(a, &mut ada, "a=1");
         let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
-        let mut ada = Editor { document: String::new(), context: scene.send(a, &delete) };
+        let mut ada = Editor { document: String::new(), context: scene.send(c, &delete) };
+        scene.deliver(c, a);
         scene.save(b, &mut ada, "new=1");
         scene.save(b, &mut ben, "ben=2");
     });
@@ -165,7 +164,7 @@ fn successor_waits_for_its_editors_merge() {
 
 #[test]
 fn edit_beside_a_delete_is_joined() {
-    check(merge_at_write(), "a=1 b=1 ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 b=1 ben=1 cy=1 id=1", |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         scene.update(a, "cy=1");
         scene.save(a, &mut ada, "a=1");
@@ -179,7 +178,7 @@ fn edit_beside_a_delete_is_joined() {
 fn stale_put_copies_nothing_into_a_successor() {
     // After restarts, no node remembers the old writes, and another actor creates the key.
     for restarts in [false, true] {
-        check(merge_at_write(), "note=1 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
+        check(merge_at_write(), "note=1 title=new", |scene, [a, b, _]| {
             scene.update(a, "item=old title=old");
             let mut ada = scene.read(a);
             scene.delete(b);
@@ -200,7 +199,7 @@ fn stale_put_waits_for_a_search_of_all_nodes() {
     for (restarts, has_successor, was_merged) in
         [(true, true, false), (true, false, false), (false, false, false), (true, true, true)]
     {
-        check(settings.clone(), "note=9 title=new", &[Mutant::AwaitsCollectedWrites], |scene, [a, b, _]| {
+        check(settings.clone(), "note=9 title=new", |scene, [a, b, _]| {
             scene.update(a, "item=old title=old");
             let mut ada = scene.read(a);
             if was_merged {
@@ -234,7 +233,7 @@ fn stale_put_waits_for_a_search_of_all_nodes() {
 #[test]
 fn stale_editor_with_hidden_writes_is_joined() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    let scene = &mut Scene::new(&settings, None);
+    let scene = &mut Scene::new(&settings);
     let mut ada = scene.split_at("id=1");
     scene.save(0, &mut ada, "ada=1");
     scene.save(1, &mut ada, "ada=2");
@@ -255,7 +254,7 @@ fn stale_editor_with_hidden_writes_is_joined() {
 
 #[test]
 fn stale_put_copies_nothing_into_two_successors() {
-    check(merge_at_write(), "b=1 c=1 note=1", &[], |scene, [a, b, c]| {
+    check(merge_at_write(), "b=1 c=1 note=1", |scene, [a, b, c]| {
         scene.split_at("id=1");
         scene.count(b, "n", 9);
         let mut ada = scene.read(b);
@@ -276,7 +275,7 @@ fn stale_put_copies_nothing_into_two_successors() {
 
 #[test]
 fn unreachable_document_is_not_taken_for_collected() {
-    check(merge_at_write(), "a=2 b=1 c=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "a=2 b=1 c=1", |scene, [a, b, _]| {
         scene.cluster.run_for(10_000);
         scene.cut_off(a);
         scene.update(a, "a=1 c=1");
@@ -288,7 +287,7 @@ fn unreachable_document_is_not_taken_for_collected() {
 
 #[test]
 fn stale_put_of_an_era_edits_the_successor() {
-    let scene = &mut Scene::new(&Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() }, None);
+    let scene = &mut Scene::new(&Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() });
     begin_era(scene);
     let mut ada = scene.read(0);
     scene.delete(1);
@@ -330,7 +329,7 @@ fn retry_stale_put(scene: &mut Scene, [a, b, _]: [usize; 3], was_merged: bool, r
 fn retried_stale_put_edits_the_successor() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
     for (was_merged, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
-        check(settings.clone(), "note=1 title=new", &[], |scene, nodes| {
+        check(settings.clone(), "note=1 title=new", |scene, nodes| {
             retry_stale_put(scene, nodes, was_merged, restarts);
             scene.heal();
             scene.cluster.run_for(5_000);
@@ -341,7 +340,7 @@ fn retried_stale_put_edits_the_successor() {
 #[test]
 fn abandoned_stale_put_undoes_no_delete() {
     for (was_merged, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
-        check(merge_at_write(), GONE, &[], |scene, nodes| {
+        check(merge_at_write(), GONE, |scene, nodes| {
             retry_stale_put(scene, nodes, was_merged, restarts);
             scene.delete(nodes[1]);
         });
@@ -351,7 +350,7 @@ fn abandoned_stale_put_undoes_no_delete() {
 #[test]
 fn hidden_stale_put_is_not_replayed() {
     for was_merged in [false, true] {
-        check(merge_at_write(), "note=1 title=new x=1 y=1", &[], |scene, nodes @ [a, b, _]| {
+        check(merge_at_write(), "note=1 title=new x=1 y=1", |scene, nodes @ [a, b, _]| {
             retry_stale_put(scene, nodes, was_merged, false);
             scene.deliver(b, a);
             scene.update(a, "x=1");
@@ -363,7 +362,7 @@ fn hidden_stale_put_is_not_replayed() {
 #[test]
 fn original_is_not_replayed_after_its_write_back() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    check(settings, "ben=1 note=1 title=new", &[], |scene, [a, b, c]| {
+    check(settings, "ben=1 note=1 title=new", |scene, [a, b, c]| {
         scene.update(a, "item=old title=old");
         let mut ada = scene.read(a);
         scene.delete(b);
@@ -387,7 +386,7 @@ fn original_is_not_replayed_after_its_write_back() {
 
 #[test]
 fn creation_beside_a_delete_is_joined() {
-    check(merge_at_write(), "ben=2 id=1 n=30", &[Mutant::SuccessorNeedsBase], |scene, [a, b, _]| {
+    check(merge_at_write(), "ben=2 id=1 n=30", |scene, [a, b, _]| {
         scene.set_links(false);
         // A failover is long over, so the value that Ada deletes will not be kept.
         scene.cluster.run_for(15_000);
@@ -404,7 +403,7 @@ fn creation_beside_a_delete_is_joined() {
 
 #[test]
 fn editors_delete_hides_an_attempt_without_its_merge() {
-    check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", &[], |scene, [a, b, _]| {
+    check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", |scene, [a, b, _]| {
         scene.split_at("id=1");
         let patch = scene.patch("cy=1");
         scene.send(a, &patch);
@@ -420,7 +419,7 @@ fn editors_delete_hides_an_attempt_without_its_merge() {
 
 #[test]
 fn overtaken_attempt_undoes_no_delete() {
-    check(merge_at_write(), GONE, &[], |scene, [a, b, _]| {
+    check(merge_at_write(), GONE, |scene, [a, b, _]| {
         scene.split_at("id=1");
         let patch = scene.patch("ada=1");
         scene.retry(a, &patch);
@@ -434,7 +433,7 @@ fn overtaken_attempt_undoes_no_delete() {
 
 #[test]
 fn editor_outlives_a_deleted_merge_of_an_era() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     begin_era(scene);
     scene.set_links(false);
     let mut ada = scene.read(0);

@@ -1,6 +1,8 @@
 //! Updates whose function runs again after an uncertain attempt. Each increments the field `n`.
 
-use super::document_scene_test::{Editor, GONE, ORDERS, Scene, check, merge_at_read, merge_at_write, plugin};
+use super::document_scene_test::{
+    Editor, GONE, ORDERS, Scene, check, check_unfinalized, merge_at_read, merge_at_write, plugin,
+};
 use super::replaced_eras_test::resolve_across_eras;
 use crate::base::id::RequestId;
 use crate::model::catalog::Settings;
@@ -9,7 +11,7 @@ use crate::model::request::UpdateRun::{self, First, Rerun};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, WriteReply};
 use crate::model::version::{Context, REQUESTS_MAX};
 use crate::protocol::message::Message;
-use crate::scenario::MockReply;
+use crate::scenario::{Cluster, MockReply};
 
 const ADA: RequestId = RequestId([1; 16]);
 const BEN: RequestId = RequestId([2; 16]);
@@ -84,9 +86,20 @@ fn is_duplicate(reply: &WriteReply) -> bool {
 }
 
 #[test]
+fn an_update_without_a_majority_leaves_nothing() {
+    check(merge_at_write(), "n=1", |scene, [a, b, _]| {
+        let read = scene.split_at("n=0");
+        let first = increment(scene, &read, ADA, First);
+        assert!(matches!(send(scene, a, first), Err(Problem::NotEnoughReplicas { .. })));
+        assert_eq!(scene.heal(), "n=0");
+        assert!(!is_duplicate(&rerun(scene, b, b).unwrap()));
+    });
+}
+
+#[test]
 fn a_rerun_replaces_the_abandoned_attempt() {
     for others in [1, 10] {
-        check(merge_at_write(), &format!("n={}", others + 1), &[], |scene, [a, b, _]| {
+        check_unfinalized(merge_at_write(), &format!("n={}", others + 1), |scene, [a, b, _]| {
             let retry = abandon_attempt(scene, a);
             scene.count(b, "n", others);
             assert!(matches!(send(scene, b, retry), Err(Problem::Changed { .. })));
@@ -98,7 +111,7 @@ fn a_rerun_replaces_the_abandoned_attempt() {
 
 #[test]
 fn edits_after_both_attempts_stay() {
-    check(merge_at_write(), "a=2 b=2 n=11", &[], |scene, [a, b, _]| {
+    check_unfinalized(merge_at_write(), "a=2 b=2 n=11", |scene, [a, b, _]| {
         abandon_attempt(scene, a);
         scene.count(a, "a", 2);
         scene.count(b, "n", 10);
@@ -109,7 +122,7 @@ fn edits_after_both_attempts_stay() {
 
 #[test]
 fn a_delete_removes_both_attempts() {
-    check(merge_at_write(), GONE, &[], |scene, [a, b, _]| {
+    check_unfinalized(merge_at_write(), GONE, |scene, [a, b, _]| {
         abandon_attempt(scene, a);
         scene.count(b, "n", 3);
         rerun(scene, b, b).unwrap();
@@ -120,7 +133,7 @@ fn a_delete_removes_both_attempts() {
 #[test]
 fn a_rerun_finds_the_attempt_in_its_base() {
     for later in [1, MANY] {
-        check(merge_at_write(), &format!("a={later} n=1"), &[], |scene, [a, b, _]| {
+        check_unfinalized(merge_at_write(), &format!("a={later} n=1"), |scene, [a, b, _]| {
             abandon_attempt(scene, a);
             scene.count(a, "a", later);
             scene.deliver(a, b);
@@ -137,7 +150,7 @@ fn a_rerun_finds_the_attempt_in_its_base() {
 
 #[test]
 fn a_retry_does_not_overlap_with_itself() {
-    check(merge_at_write(), &format!("a={MANY} n=1"), &[], |scene, [a, b, _]| {
+    check_unfinalized(merge_at_write(), &format!("a={MANY} n=1"), |scene, [a, b, _]| {
         let retry = abandon_attempt(scene, a);
         scene.count(a, "a", MANY);
         scene.deliver(a, b);
@@ -148,7 +161,7 @@ fn a_retry_does_not_overlap_with_itself() {
 
 #[test]
 fn a_rerun_needs_all_writes_of_its_base() {
-    check(merge_at_write(), "b=1 n=1", &[], |scene, [a, b, _]| {
+    check_unfinalized(merge_at_write(), "b=1 n=1", |scene, [a, b, _]| {
         abandon_attempt(scene, a);
         assert!(matches!(rerun(scene, a, b), Err(Problem::Stale { .. })));
         // Another client carries the attempt across, without its id.
@@ -160,7 +173,7 @@ fn a_rerun_needs_all_writes_of_its_base() {
 
 #[test]
 fn a_rerun_does_not_share_a_reply() {
-    check(merge_at_write(), "n=1", &[], |scene, [a, ..]| {
+    check(merge_at_write(), "n=1", |scene, [a, ..]| {
         let read = scene.split_at("n=0");
         scene.heal();
         scene.cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
@@ -174,7 +187,7 @@ fn a_rerun_does_not_share_a_reply() {
 
 #[test]
 fn equal_updates_overlap() {
-    check(merge_at_write(), "a=1 n=1", &[], |scene, [a, b, c]| {
+    check(merge_at_write(), "a=1 n=1", |scene, [a, b, c]| {
         let read = scene.split_at("n=0");
         scene.heal();
         let [ada, ben] = [ADA, BEN].map(|id| increment(scene, &read, id, First));
@@ -189,7 +202,7 @@ fn equal_updates_overlap() {
 #[test]
 fn equal_updates_overlap_without_a_report() {
     for (third, expected) in [("a=1", "a=1 n=2"), ("n=2", "n=3")] {
-        check(merge_at_write(), expected, &[], |scene, [a, b, _]| {
+        check(merge_at_write(), expected, |scene, [a, b, _]| {
             let read = scene.split_at("n=0");
             scene.heal();
             let [ada, ben] = [ADA, BEN].map(|id| increment(scene, &read, id, First));
@@ -206,7 +219,7 @@ fn equal_updates_overlap_without_a_report() {
 
 #[test]
 fn a_rerun_replaces_an_abandoned_creation() {
-    check(Settings { r: 1, ..merge_at_write() }, "n=4", &[], |scene, [a, b, _]| {
+    check_unfinalized(Settings { r: 1, ..merge_at_write() }, "n=4", |scene, [a, b, _]| {
         scene.set_links(false);
         let missing = scene.read(a);
         let first = increment(scene, &missing, ADA, First);
@@ -220,7 +233,7 @@ fn a_rerun_replaces_an_abandoned_creation() {
 
 #[test]
 fn a_rerun_needs_merging_at_write() {
-    check(merge_at_read(), "n=0", &[], |scene, [a, ..]| {
+    check(merge_at_read(), "n=0", |scene, [a, ..]| {
         let read = scene.split_at("n=0");
         // The overlap check is a condition here, which one node cannot evaluate.
         let first = increment(scene, &read, ADA, First);
@@ -234,7 +247,7 @@ fn attempt_of_another_era_hides_no_rerun() {
     for ([a, b, c], has_attempt_on_top) in
         ORDERS.into_iter().flat_map(|order| [(order, false), (order, true)])
     {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::on(Cluster::unfinalized(), &merge_at_write());
         scene.split_at("id=1");
         resolve_across_eras(scene, a, b);
         scene.update(a, "n=4");

@@ -1,7 +1,6 @@
 //! Scenario tests of siblings that wait for writes from the other side of a network partition.
 
 use super::document_scene_test::*;
-use crate::base::mutant::Mutant;
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Resolution, Want};
 use crate::model::version::KeyState;
 
@@ -35,7 +34,7 @@ fn unite(scene: &mut Scene, node: usize) -> Outcome {
 
 #[test]
 fn waiting_siblings_are_not_resolved() {
-    check(merge_at_write(), "eggs=1 jam=1 milk=1", &[Mutant::ResolvesWhileWaiting], |scene, order| {
+    check(merge_at_write(), "eggs=1 jam=1 milk=1", |scene, order| {
         leave_waiting_siblings(scene, order);
         for wait_ms in [0, CONNECTED_MS] {
             scene.cluster.run_for(wait_ms);
@@ -46,7 +45,7 @@ fn waiting_siblings_are_not_resolved() {
 
 #[test]
 fn waiting_siblings_say_so() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     leave_waiting_siblings(scene, [0, 1, 2]);
     let resolution = scene.cluster.get(1, Level::One).resolution;
     let Resolution::Unresolved { reason, .. } = &resolution else { panic!("{resolution:?}") };
@@ -69,7 +68,7 @@ fn heal_without_eggs(scene: &mut Scene) -> KeyState {
 
 #[test]
 fn lost_writes_end_the_wait() {
-    let scene = &mut Scene::new(&merge_at_write(), None);
+    let scene = &mut Scene::new(&merge_at_write());
     heal_without_eggs(scene);
     let outcome = unite(scene, 1);
     assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
@@ -79,7 +78,7 @@ fn lost_writes_end_the_wait() {
 #[test]
 fn delayed_writes_are_found() {
     for holder in 0..3 {
-        let scene = &mut Scene::new(&merge_at_write(), None);
+        let scene = &mut Scene::new(&merge_at_write());
         let with_eggs = heal_without_eggs(scene);
         let put = union_of_siblings(scene, 1);
         scene.receive(holder, &with_eggs);

@@ -80,6 +80,7 @@ impl Fixture {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Millis(0),
             ancestry: None,
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(1), counter: 1 }, 0, version);

@@ -73,7 +73,7 @@ impl<K: Ord, V> Numbered<K, V> {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use std::collections::BTreeMap;
 
     #[test]

@@ -13,7 +13,7 @@ use crate::base::id::{Millis, OpId, Ticket};
 use crate::base::ring::PlanVersion;
 use crate::model::config::Config;
 use crate::protocol::event::Effects;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// The component that a ticket's result is routed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

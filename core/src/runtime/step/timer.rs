@@ -69,10 +69,12 @@ pub(crate) enum Timer {
     WatchQueue,
     /// Check watched keys for expiry, and drop unused subscriptions.
     Subscriptions,
-    /// A request for an atomic key timed out.
+    /// A request for an atomic key, or a checked write, timed out.
     AtomicRequest(OpId),
-    /// Votes on an atomic key are late, or a backoff is over.
+    /// Votes on a key are late, or a backoff is over.
     AtomicRound(OpId),
+    /// Look for proposals that have stayed open.
+    OpenProposals,
     /// A request to the change feed polls the logs again, or their pages are late.
     Feed(OpId),
 }

@@ -290,7 +290,7 @@ impl AntiEntropy {
         {
             self.settle_leaf(ctx, keyspace, slot, begun, sum);
         }
-        let is_complete = self.splits_ranges && page.damaged.is_empty() && !undecodable;
+        let is_complete = page.damaged.is_empty() && !undecodable;
         self.send_paced(ctx, to, Exchange::Differing { op, upto, heads, is_complete });
     }
 

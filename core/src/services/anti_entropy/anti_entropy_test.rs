@@ -30,7 +30,10 @@ impl Cluster {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            lead_ms: None,
             store_by_ms: None,
+            entry: None,
+            session: None,
             operation: Operation::Put {
                 value: Bytes::copy_from_slice(value.as_bytes()),
                 content_type: None,

@@ -68,6 +68,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Default::default(),
             ancestry: None,
         }
     }

@@ -133,10 +133,3 @@ fn ends_after_two_passes(mut replica: Replica) -> bool {
 fn a_round_ends_though_each_of_its_passes_repairs_much() {
     assert!(ends_after_two_passes(Replica::new(1)));
 }
-
-#[test]
-fn passes_without_end_are_noticed() {
-    let mut replica = Replica::new(1);
-    replica.alone.node_services.config.mutant = Some(crate::base::mutant::Mutant::PassesWithoutEnd);
-    assert!(!ends_after_two_passes(replica));
-}

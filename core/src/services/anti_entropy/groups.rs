@@ -60,10 +60,10 @@ fn joined(one: Option<Sum>, other: Option<Sum>) -> Option<Sum> {
 }
 
 impl AntiEntropy {
-    /// Opens a round by sending the sum over all keyspaces, if the peer's release supports that request.
+    /// Opens a round by sending the sum over all keyspaces.
     pub(super) fn ask_all(&mut self, ctx: &mut StepContext, place: &Placement, peer: NodeId) {
         let Some(round) = self.rounds.get(&peer) else { return };
-        if round.unasked.len() >= KEYSPACES_MIN && !place.members.earlier.contains(&peer) {
+        if round.unasked.len() >= KEYSPACES_MIN {
             let keyspaces = Vec::from(round.unasked.clone());
             let sum = self.groups(place, peer, &keyspaces).total();
             self.ask_peer(ctx, peer, RequestKind::All, |op| Exchange::All { op, sum });

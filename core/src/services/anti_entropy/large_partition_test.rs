@@ -4,7 +4,7 @@
 use super::Exchange;
 use crate::base::id::{ClientTicket, RequestId};
 use crate::base::key;
-use crate::model::catalog::{Policy, Protocol};
+use crate::model::catalog::Policy;
 use crate::model::request::{Basis, Level, Operation, Outcome, Request};
 use crate::model::storage_key;
 use crate::protocol::event::{Effect, Event};
@@ -22,14 +22,9 @@ fn item(index: usize) -> Bytes {
 }
 
 fn filled(policy: Policy) -> Cluster {
-    filled_with(policy, Protocol::NEWEST)
-}
-
-fn filled_with(policy: Policy, protocol: Protocol) -> Cluster {
     let mut cluster = Cluster::new(2);
     for node in &mut cluster.nodes {
         node.node_services.config.large_slot_keys = LARGE_SLOT_KEYS;
-        node.node_services.config.protocol = protocol;
     }
     cluster.keyspace("k", policy);
     // The scrub reads heads too, so its first pass must be over.
@@ -160,14 +155,6 @@ fn a_write_in_flight_causes_no_reads() {
     assert!(
         !cluster.exchanges.iter().any(|it| matches!(it, Exchange::AskParts { .. } | Exchange::Keys { .. }))
     );
-}
-
-#[test]
-fn ranges_are_split_only_once_finalized() {
-    let mut cluster = filled_with(Policy::Siblings, Protocol::V8);
-    heads_read_for(&mut cluster, 0, 1);
-    cluster.assert_equal(KEYS + 1);
-    assert!(!cluster.exchanges.iter().any(|it| matches!(it, Exchange::AskParts { .. })));
 }
 
 #[test]

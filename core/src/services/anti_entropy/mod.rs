@@ -67,12 +67,6 @@ pub(crate) struct AntiEntropy {
     trees: BTreeMap<KeyspaceId, tree::Tree>,
     /// Whether the leaves have been loaded from disk. Until then, no leaf is fresh.
     loaded: bool,
-    /// Whether leaves are stored with their slot counts. This is set once no node can be downgraded to a
-    /// release that cannot read such leaves. Until then, the counts are kept only in memory.
-    stores_counts: bool,
-    /// Whether every node answers [`Exchange::AskParts`]. Until then, all keys of a differing slot are listed, and
-    /// no [`Exchange::Differing`] is marked as complete.
-    splits_ranges: bool,
     /// The number of count requests that are waiting for the disk.
     counting: usize,
     /// The storage key ranges of leaves that could not be read at startup.

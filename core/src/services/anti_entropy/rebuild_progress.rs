@@ -39,7 +39,7 @@ impl AntiEntropy {
                 continue;
             }
             let ranges = place.members.rebuilt_ranges.as_ref();
-            let is_serving = ranges.is_some_and(|ranges| ranges.cover(entry.id, map, slot, slot));
+            let is_serving = ranges.is_some_and(|ranges| ranges.cover_versions(entry.id, map, slot, slot));
             serving += u64::from(is_serving);
             copied +=
                 u64::from(is_serving || primaries.iter().any(|peer| self.has_pulled(*peer, entry.id, slot)));

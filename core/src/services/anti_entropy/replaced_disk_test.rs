@@ -1,7 +1,7 @@
 //! Tests that a replaced disk is rebuilt at once, and does not count for reads until then (R17).
 
 use super::shared::Shared;
-use crate::base::id::ClientTicket;
+use crate::base::id::{ClientTicket, RequestId};
 use crate::base::ring::{ReplicationFactor, token};
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Scan, Want};
@@ -11,7 +11,10 @@ use crate::scenario::*;
 
 /// Returns three nodes. The first two acknowledged a value, and then the second's disk was replaced.
 fn second_disk_is_lost() -> Cluster {
-    let mut cluster = Cluster::new(3);
+    lose_second_disk(Cluster::new(3))
+}
+
+fn lose_second_disk(mut cluster: Cluster) -> Cluster {
     let settings = Settings { sloppy: false, ..Settings::new(Policy::Siblings) };
     cluster.keyspace_with("k", settings);
     cluster.run_for(1_000);
@@ -78,7 +81,20 @@ fn reads_do_not_wait_for_a_replica_that_is_down() {
         fails_at_once(&mut cluster, |it| it.get_outcome(at, Level::Quorum), [2, 1, 1]);
         fails_at_once(&mut cluster, |it| it.get_sloppy(at, Level::Quorum), [2, 1, 1]);
         fails_at_once(&mut cluster, |it| scan(it, at, Level::Quorum), [2, 1, 1]);
-        fails_at_once(&mut cluster, |it| it.put(at, Level::One, "w", Basis::Absent), [2, 1, 1]);
+        // A round may have to back off, but does not wait for a timeout either.
+        let claim = Operation::Put {
+            value: "w".into(),
+            content_type: None,
+            basis: Basis::Absent,
+            request_id: RequestId([at as u8; 16]),
+            ttl_ms: None,
+            base: None,
+            merge: Default::default(),
+        };
+        let ticket = cluster.send(at, Request::strict("k".into(), "key".into(), Level::One, claim));
+        (0..10).for_each(|_| cluster.advance(5));
+        let problem = Problem::NotEnoughReplicas { needed: 2, reachable: 1, rebuilding: 1 };
+        assert_eq!(cluster.outcomes.remove(&ticket), Some(Outcome::Failed(problem)));
     }
     cluster.crash(2, true);
     fails_at_once(&mut cluster, |it| it.get_outcome(1, Level::One), [1, 0, 1]);
@@ -217,7 +233,8 @@ fn a_range_waits_only_for_its_own_replicas() {
 
 /// Returns the outcome of a request that reads the new disk before its rebuild, and gets the result afterwards.
 fn with_slow_disk(via: usize, request: Request) -> Outcome {
-    let (mut cluster, ticket) = (second_disk_is_lost(), ClientTicket(u64::MAX));
+    // In a finalized cluster, the rebuild raises the plan, which would restart the read.
+    let (mut cluster, ticket) = (lose_second_disk(Cluster::unfinalized()), ClientTicket(u64::MAX));
     cluster.queue.push_back((via, Event::Client { ticket, request }));
     cluster.run_until(|it| {
         matches!(it.queue.front(), Some((1, Event::ReadDone { .. } | Event::ScanDone { .. })))

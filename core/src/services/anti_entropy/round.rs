@@ -287,7 +287,7 @@ impl AntiEntropy {
             let confirms = number == 0 && pass.differing > 0 && !round.is_remote;
             let again = pass.repaired >= REPEAT_PASS_KEYS_MIN || confirms;
             round.pass = None;
-            if again && (number + 1 < PASSES_MAX || mutant!(ctx, PassesWithoutEnd)) {
+            if again && number + 1 < PASSES_MAX {
                 round.todo.push_back((keyspace, number + 1));
             }
         }

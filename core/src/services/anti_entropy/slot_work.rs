@@ -143,7 +143,7 @@ impl AntiEntropy {
             let slot = slots.only()?;
             Some((slot, tree.begin_rescan(slot)?, Total::default()))
         });
-        let splits_at_once = self.splits_ranges && self.range_digests.any_within(&from, &end);
+        let splits_at_once = self.range_digests.any_within(&from, &end);
         let to = end.clone();
         let work = SlotWork {
             slots,
@@ -151,7 +151,7 @@ impl AntiEntropy {
             to,
             end,
             own: Vec::new(),
-            splits_left: if self.splits_ranges { SPLITS_MAX } else { 0 },
+            splits_left: SPLITS_MAX,
             pending: Vec::new(),
             runs: VecDeque::new(),
             storing: 0,
@@ -295,8 +295,7 @@ impl AntiEntropy {
                 if let Some((work, _)) = work_of(&mut self.rounds, id) {
                     work.is_complete &= is_complete;
                 }
-                // Before finalization no reply is marked as complete, so a missing mark says nothing.
-                if !is_complete && self.splits_ranges {
+                if !is_complete {
                     self.mark_incomplete(id);
                 }
                 self.keys_answered(ctx, place, id, upto, heads);

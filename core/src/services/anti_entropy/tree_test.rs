@@ -4,7 +4,7 @@ use super::*;
 use crate::model::leaf::{self, Share};
 use crate::model::version::Digest;
 use crate::protocol::event::Record;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::collections::{BTreeMap, VecDeque};
 
 const SLOT: Slot = Slot(0x1234);

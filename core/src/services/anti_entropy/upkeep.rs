@@ -11,7 +11,6 @@ use crate::base::id::{KeyspaceId, NodeId};
 use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
-use crate::model::catalog::Protocol;
 use crate::model::config::Config;
 use crate::model::leaf::{Change, LeafRecord, Share, Sum, Total};
 use crate::model::slot_range::SlotRange;
@@ -122,7 +121,7 @@ impl AntiEntropy {
             tree.invalidate(slot);
         }
         let (record, write) = tree.change(slot, change);
-        (record.map(|leaf| self.merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, key: None, write })
+        (record.map(|leaf| merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, key: None, write })
     }
 
     /// Marks the leaf of a slot as stale, on disk too, although none of its keys is written. Returns `None`
@@ -139,7 +138,7 @@ impl AntiEntropy {
             tree.done(write, true);
             return None;
         };
-        Some((self.merge_leaf(keyspace, slot, leaf), TreeWrite { keyspace, key: None, write }))
+        Some((merge_leaf(keyspace, slot, leaf), TreeWrite { keyspace, key: None, write }))
     }
 
     /// Like [`AntiEntropy::invalidate_slot`], for one batch of the slots from `first` to `last`. Returns the
@@ -171,7 +170,7 @@ impl AntiEntropy {
     /// Applies the outcome of a completed batch to its leaf.
     pub(crate) fn written(&mut self, config: &Config, write: TreeWrite, is_ok: bool) {
         let TreeWrite { keyspace, key, write } = write;
-        if let Some(key) = key.filter(|_| !mutant!(config, RangeDigestOutlivesWrite)) {
+        if let Some(key) = key {
             self.range_digests.written(&key);
         }
         let Some(tree) = self.trees.get_mut(&keyspace) else { return };
@@ -337,25 +336,15 @@ impl AntiEntropy {
             }
         };
         ctx.counters.leaves_rescanned += 1;
-        let op = WriteOp::Put { key: storage_key::leaf(keyspace, slot), record: self.stored_as(record) };
+        let op = WriteOp::Put { key: storage_key::leaf(keyspace, slot), record: record.record() };
         let ticket = self.tasks.ticket(ctx, Task::Settled(TreeWrite { keyspace, key: None, write }));
         ctx.effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::None });
         true
     }
+}
 
-    /// Records the protocol version for which the cluster was finalized.
-    pub(crate) fn finalized_for(&mut self, protocol: Protocol) {
-        self.stores_counts = protocol >= Protocol::V4;
-        self.splits_ranges = protocol >= Protocol::V9;
-    }
-
-    fn stored_as(&self, leaf: LeafRecord) -> Record {
-        LeafRecord { counts: leaf.counts.filter(|_| self.stores_counts), ..leaf }.record()
-    }
-
-    fn merge_leaf(&self, keyspace: KeyspaceId, slot: Slot, leaf: LeafRecord) -> WriteOp {
-        WriteOp::Merge { key: storage_key::leaf(keyspace, slot), record: self.stored_as(leaf) }
-    }
+fn merge_leaf(keyspace: KeyspaceId, slot: Slot, leaf: LeafRecord) -> WriteOp {
+    WriteOp::Merge { key: storage_key::leaf(keyspace, slot), record: leaf.record() }
 }
 
 /// Returns the size of the keys and heads of a page.

@@ -7,7 +7,6 @@ use super::{last_held, ranked};
 use crate::base::id::{NodeId, OpId};
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
-use crate::model::catalog::Protocol;
 use crate::model::request::Counts;
 use crate::model::storage_key;
 use crate::protocol::message::Message;
@@ -33,10 +32,7 @@ impl Batch {
     pub(super) fn ask(&mut self, ctx: &mut StepContext, place: &Placement, wanted: &ScanRequest) {
         let ScanRequest { entry, range, .. } = wanted;
         let (mut first, end) = (storage_key::slot_at(&range.from), storage_key::last_slot_before(&range.to));
-        if first >= end
-            || self.last >= Some(first)
-            || place.metadata_service.catalog().protocol() < Protocol::V9
-        {
+        if first >= end || self.last >= Some(first) {
             return;
         }
         *self = Batch::default();

@@ -3,7 +3,7 @@
 use crate::base::id::{ClientTicket, Millis, OpId, RequestId};
 use crate::base::key::{self, SortRange};
 use crate::base::ring::token;
-use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::leaf::{Change, LeafRecord, Share};
 use crate::model::request::{
     Basis, Counts, Level, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness,
@@ -156,22 +156,6 @@ fn a_leaf_of_the_earlier_format_is_compared_as_ever_and_read_for_its_first_count
 }
 
 #[test]
-fn a_cluster_that_may_go_back_keeps_its_counts_off_the_disk() {
-    let mut cluster = Cluster::new(3);
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::OLDEST);
-    cluster.keyspace("k", Policy::Siblings);
-    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::NEWEST);
-    assert_eq!(cluster.nodes[0].catalog().protocol(), Protocol::OLDEST);
-    cluster.wrote(0, Level::All, "v", Basis::Blind);
-    assert_kept(&mut cluster);
-    cluster.boot(0);
-    cluster.run_for(3_000);
-    let found = exact(&mut cluster);
-    assert_eq!([kept(&mut cluster, 0), kept(&mut cluster, 0)], [(found, 1), (found, 0)]);
-    assert!(matches!(leaves(&cluster, 0)[..], [(_, LeafRecord { counts: None, stale: false, .. })]));
-}
-
-#[test]
 fn what_has_expired_counts_until_it_is_collected_also_where_storage_let_go_of_its_bytes() {
     let mut cluster = filled(3, Policy::Siblings);
     let before = exact(&mut cluster);
@@ -293,7 +277,10 @@ fn an_answer_that_gets_nowhere_or_too_far_counts_for_nothing_and_no_number_overf
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            lead_ms: None,
             store_by_ms: None,
+            entry: None,
+            session: None,
             operation: Operation::Scan(showing(Show::KeptCounts)),
         };
         cluster.queue.push_back((0, Event::Client { ticket, request }));

@@ -15,7 +15,6 @@ use super::sources::{self, Share};
 use super::state::Loading;
 use super::{ChangeLogs, Gap, LogView, Task};
 use crate::base::id::{DiskId, KeyspaceId, Millis, NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, Slot};
 use crate::model::change_log::{LogEntry, Position};
 use crate::model::chunk::StagedChunk;
@@ -255,10 +254,10 @@ impl ChangeLogs {
         source.end.get_or_insert(page.end);
         let is_second_loss = page.is_rebuilding && source.share.is_rebuilt_from && after == Position::START;
         let mut copies = Vec::new();
-        if after < page.trimmed && !mutant!(ctx, TrimNotCopied) {
+        if after < page.trimmed {
             copies.push(LogEntry::gap().copied_from(disk, page.trimmed));
         }
-        for (position, entry) in page.entries.into_iter().filter(|_| !mutant!(ctx, LogNotCopied)) {
+        for (position, entry) in page.entries {
             copies.push(entry.copied_from(disk, position));
         }
         let own_disk = view.membership.identity().now().disk;
@@ -310,7 +309,7 @@ impl ChangeLogs {
                         || log.state.suppliers.iter().all(|disk| job.copied.contains(&(*keyspace, *disk)))
                 }
             };
-            if !is_covered && !mutant!(ctx, LostSupplierIgnored) {
+            if !is_covered {
                 log.gap = Gap::Due;
             }
             log.state.suppliers.clear();

@@ -247,8 +247,8 @@ impl ChangeLogs {
 
     /// Returns the position up to which all batches have finished. A reader that went further could pass an entry
     /// that is yet to appear.
-    fn end(&self, ctx: &StepContext) -> Position {
-        let unfinished = self.unfinished.front().filter(|_| !mutant!(ctx, LogReadPastUnfinished));
+    fn end(&self) -> Position {
+        let unfinished = self.unfinished.front();
         unfinished.map_or(self.latest, |batch| batch.before)
     }
 

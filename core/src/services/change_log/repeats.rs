@@ -23,7 +23,8 @@ pub(super) struct Repeats {
 /// Returns the fingerprint of an `lww` state, and `None` for any other.
 pub(super) fn fingerprint(target: &Target, state: &KeyState) -> Option<Fingerprint> {
     let KeyState::Lww(_) = state else { return None };
-    let hash = blake3::Hasher::new().update(&state.digest().0).update(&target.storage_key).finalize();
+    let hash =
+        blake3::Hasher::new().update(&state.digest_of_versions().0).update(&target.storage_key).finalize();
     Some(u128::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at])))
 }
 

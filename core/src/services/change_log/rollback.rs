@@ -58,7 +58,7 @@ impl ChangeLogs {
         let was_just_trimmed =
             request.last_seen.is_some_and(|entry| self.is_known(view, request.keyspace, entry));
         if read.entries.is_empty() && !was_just_trimmed {
-            let end = self.end(ctx);
+            let end = self.end();
             return reply(ctx, requester, self.page(view, &request, vec![(end, LogEntry::gap())], end, end));
         }
         self.serve(ctx, view, requester, LogRequest { last_seen: Some(Position::START), ..request });

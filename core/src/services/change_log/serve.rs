@@ -42,7 +42,7 @@ impl ChangeLogs {
         if !is_able {
             return reply(ctx, (to, op), None);
         }
-        let (end, log) = (self.end(ctx), &self.logs[&request.keyspace]);
+        let (end, log) = (self.end(), &self.logs[&request.keyspace]);
         if let Some(last_seen) = request.last_seen {
             if !self.is_known(view, request.keyspace, last_seen) {
                 return self.find_last_seen(ctx, (to, op), request, last_seen);

@@ -87,7 +87,7 @@ impl ChangeLogs {
 
     fn store_trim(&mut self, ctx: &mut StepContext, keyspace: KeyspaceId) {
         // Nothing may be written to a span while it is removed.
-        let end = self.end(ctx);
+        let end = self.end();
         let Some(log) = self.logs.get_mut(&keyspace).filter(|log| !log.is_removing) else { return };
         let upto = log.durably_trimmed.min(end);
         if log.removed < upto {

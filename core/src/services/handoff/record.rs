@@ -128,6 +128,7 @@ mod tests {
             request: None,
             receipt: None,
             expires_at: None,
+            created: Millis(0),
             ancestry: None,
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(actor), counter: 3 }, 2, version);

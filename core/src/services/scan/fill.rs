@@ -4,7 +4,7 @@
 
 use super::join::{Copies, Joined};
 use super::{Ended, Found, GETS_MAX, Held, Leg, RECORDS_MAX, ScanRequest};
-use crate::base::mutant::{MutantSource, mutant};
+use crate::base::mutant::mutant;
 use crate::base::rows::Row;
 use crate::cluster::placement::Placement;
 use crate::model::catalog::Policy;
@@ -75,7 +75,7 @@ impl<W> Leg<W> {
                 }
                 continue;
             }
-            if self.needs_round(ctx, place, &storage_key, &copies, answers.len())
+            if self.needs_round(place, &storage_key, &copies, answers.len())
                 || (self.wanted.gets_differing && !copies.are_equal(answers.len()))
             {
                 self.take_unsettled(storage_key, &copies);
@@ -97,11 +97,11 @@ impl<W> Leg<W> {
                 // A busy key may never have the same join twice. A get restarts if its key is collected.
                 self.take_unsettled(storage_key, &copies);
             } else {
-                self.take_key(ctx, storage_key, copies, answers.len());
+                self.take_key(storage_key, copies, answers.len());
             }
             taken += 1;
         }
-        self.skip = self.first_skip(ctx, place, &answers, &upto);
+        self.skip = self.first_skip(place, &answers, &upto);
         self.wanted.range.advance_to(upto);
         // With values, the byte limit bounds the number of keys, so the heads of many more would be read for
         // nothing. A skip leads to a live key, so the round after it needs no minimum.
@@ -159,9 +159,8 @@ impl<W> Leg<W> {
                 self.found.extend(rows.iter().map(|row| Found::Key(rows.share(row.key), Held::NotRequested)))
             }
             Show::Digests | Show::States { .. } => {
-                let export = |row: Row| {
-                    Copies::of(rows.record(row)).export(&rows.share(row.key), wall, with_values, None)
-                };
+                let export =
+                    |row: Row| Copies::of(rows.record(row)).export(&rows.share(row.key), wall, with_values);
                 self.found.extend(rows.iter().filter_map(export).map(Found::Export))
             }
             Show::Conflicts => {}
@@ -175,19 +174,11 @@ impl<W> Leg<W> {
     }
 
     /// Returns whether only a get can tell what an atomic key holds. `replicas` is the number of replies.
-    fn needs_round(
-        &self,
-        ctx: &StepContext,
-        place: &Placement,
-        storage_key: &Bytes,
-        copies: &Copies,
-        replicas: usize,
-    ) -> bool {
+    fn needs_round(&self, place: &Placement, storage_key: &Bytes, copies: &Copies, replicas: usize) -> bool {
         let ScanRequest { entry, show, wall, .. } = &self.wanted;
         if entry.settings.policy != Policy::Atomic
             || entry.settings.is_restoring()
             || matches!(show, Show::Counts | Show::Conflicts)
-            || mutant!(ctx, ScanShowsUnchosen)
         {
             return false;
         }
@@ -210,7 +201,7 @@ impl<W> Leg<W> {
     }
 
     /// Adds an arbitrary key. `replicas` is the number of replies.
-    fn take_key(&mut self, ctx: &StepContext, storage_key: Bytes, copies: Copies, replicas: usize) {
+    fn take_key(&mut self, storage_key: Bytes, copies: Copies, replicas: usize) {
         let (wall, show) = (self.wanted.wall, self.wanted.show);
         if self.differing.len() < REPAIRS_MAX && !copies.are_equal(replicas) {
             self.differing.push(storage_key.clone());
@@ -223,7 +214,7 @@ impl<W> Leg<W> {
         let found = match show {
             Show::Conflicts => copies.conflict(&storage_key, wall).map(Found::Conflict),
             Show::Digests | Show::States { .. } => {
-                copies.export(&storage_key, wall, with_values, ctx.active_mutant()).map(Found::Export)
+                copies.export(&storage_key, wall, with_values).map(Found::Export)
             }
             _ => copies.joined(wall, with_values).map(|held| Found::Key(storage_key, held)),
         };

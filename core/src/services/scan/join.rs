@@ -5,7 +5,6 @@
 
 use super::{Answer, Held, Range};
 use crate::base::id::Millis;
-use crate::base::mutant::Mutant;
 use crate::base::rows::{Cursor, Row, Rows};
 use crate::model::request::{Counts, KeyExport, LoneValues, OpenConflict};
 use crate::model::storage_key;
@@ -50,7 +49,7 @@ impl Copies {
     /// Returns whether all `replicas` hold the same state. Heads may differ in fields that are not part of
     /// causality.
     pub(super) fn are_equal(&self, replicas: usize) -> bool {
-        let digest = |head| codec::outline(head).ok().map(|state| state.digest());
+        let digest = |head| codec::outline(head).ok().map(|state| state.digest_of_versions());
         self.holders >= replicas
             && self.other_heads.iter().all(|head| digest(head) == digest(&self.record.head))
     }
@@ -66,8 +65,8 @@ impl Copies {
         for state in &states[1..] {
             let _ = joined.sync(state);
         }
-        let digest = joined.digest();
-        states.iter().all(|state| state.digest() != digest)
+        let digest = joined.digest_of_versions();
+        states.iter().all(|state| state.digest_of_versions() != digest)
     }
 
     /// Returns the digest of the join if that may show a collected version: the key is live, but one of the
@@ -76,7 +75,7 @@ impl Copies {
         if self.holders >= replicas && !self.are_concurrent() {
             return None;
         }
-        self.sized(wall).map(|state| state.digest())
+        self.sized(wall).map(|state| state.digest_of_versions())
     }
 
     /// Returns whether an atomic key has no round in progress, and needs none for its expiry.
@@ -107,22 +106,18 @@ impl Copies {
         if !with_values {
             return Some(Held::NotRequested);
         }
-        let whole = codec::state(&self.record).ok().filter(|whole| whole.digest() == state.digest());
+        let whole = codec::state(&self.record)
+            .ok()
+            .filter(|whole| whole.digest_of_versions() == state.digest_of_versions());
         Some(whole.map_or(Held::NeedsGet, |state| Held::State(Box::new(state))))
     }
 
     /// Returns the key for a backup, or `None` if nothing is live.
-    pub(super) fn export(
-        self,
-        storage_key: &Bytes,
-        wall: Millis,
-        with_values: bool,
-        mutant: Option<Mutant>,
-    ) -> Option<KeyExport> {
+    pub(super) fn export(self, storage_key: &Bytes, wall: Millis, with_values: bool) -> Option<KeyExport> {
         let key = storage_key::into_key(storage_key.clone())?;
         let mut others = self.other_heads.iter().map(codec::outline);
         let decoded = codec::outline_with_size(&self.record.head).and_then(|(mut state, body_bytes)| {
-            let sent = state.digest();
+            let sent = state.digest_of_versions();
             others.try_for_each(|other| other.map(|other| drop(state.sync(&other))))?;
             Ok((state, sent, body_bytes))
         });
@@ -130,19 +125,19 @@ impl Copies {
         let Ok((state, sent, body_bytes)) = decoded else {
             return Some(KeyExport::unread(key));
         };
-        let mut digest = if self.other_heads.is_empty() { sent } else { state.digest() };
+        let mut digest = if self.other_heads.is_empty() { sent } else { state.digest_of_versions() };
         let is_whole = with_values && digest == sent && body_bytes == self.record.body.len();
         let mut record = (is_whole && self.size_bytes() <= LoneValues::ROW_BYTES_MAX).then_some(self.record);
         if state.kind() == Kind::Atomic {
             let whole = record.and_then(|record| codec::state(&record).ok());
-            record = whole.map(|whole| codec::record(&whole.for_backup(mutant)));
-            digest = state.clone().for_backup(mutant).digest();
-        } else if state.kind() == Kind::Lattice {
+            record = whole.map(|whole| codec::record(&whole.for_backup()));
+            digest = state.clone().for_backup().digest();
+        } else if state.kind() == Kind::Lattice || state.consensus().is_some() {
             // Encoding a damaged value again would give it a matching digest.
             if let Some(Ok(whole)) =
                 record.as_ref().filter(|record| codec::is_sound(record)).map(codec::state)
             {
-                record = Some(codec::record(&whole.for_backup(mutant)));
+                record = Some(codec::record(&whole.for_backup()));
             }
         }
         state.is_live(wall).then_some(KeyExport { key, digest, expires_at: state.values_expire_at(), record })

@@ -29,7 +29,7 @@ pub(crate) use join::Copies;
 use crate::base::id::{Millis, NodeId, OpId, Ticket};
 use crate::base::ring::{Overlap, Primaries, Slot};
 use crate::cluster::placement::Placement;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::quorum::{Count, Need, Requirement, Scope};
 use crate::model::request::{Counts, KeyExport, OpenConflict, Problem, Show};
 use crate::model::storage_key;
@@ -302,9 +302,7 @@ impl<W: Copy> Scans<W> {
         }
         round.ask_ahead(ctx, place);
         round.unasked = replicas.split_off(round.required.needed as usize);
-        let may_skip = round.wanted.show == Show::Conflicts
-            && !round.part.backwards
-            && place.metadata_service.catalog().protocol() >= Protocol::V6;
+        let may_skip = round.wanted.show == Show::Conflicts && !round.part.backwards;
         round.only_conflicts = may_skip && !round.must_confirm;
         if std::mem::take(&mut round.must_confirm) {
             let slot = storage_key::slot_at(&round.part.from);
@@ -557,7 +555,9 @@ fn next_run(place: &Placement, wanted: &ScanRequest) -> (Range, Requirement) {
     let required = requirement(place, wanted, slot);
     let has_same_primaries = |overlap: &Overlap| {
         let others = match need.scope {
-            Scope::Local => replica_map.read_set(overlap.first.first_token()).serving(own).primaries,
+            Scope::Local | Scope::LocalTo(_) => {
+                replica_map.read_set(overlap.first.first_token()).serving(own).primaries
+            }
             Scope::Global | Scope::Each => overlap.read,
         };
         let successors = successors(place, wanted, overlap.first);

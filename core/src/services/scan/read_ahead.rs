@@ -13,7 +13,6 @@ use crate::base::id::{NodeId, OpId};
 use crate::base::record::Record;
 use crate::base::rows::{Rows, RowsBuilder};
 use crate::cluster::placement::Placement;
-use crate::model::catalog::Protocol;
 use crate::model::quorum::Requirement;
 use crate::model::request::Show;
 use crate::model::storage_key;
@@ -180,7 +179,6 @@ impl<W> Leg<W> {
             && self.part.to < self.wanted.range.to
             && *sparse_runs >= SPARSE_RUNS_MIN
             && (fills_slowly || !buffers.is_empty())
-            && place.metadata_service.catalog().protocol() >= Protocol::V9
     }
 
     /// Returns the nodes asked so far, and those that ordinary rounds would ask early in a nonempty range.

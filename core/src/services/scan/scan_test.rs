@@ -95,9 +95,8 @@ fn a_key_that_a_quorum_has_acknowledged_is_listed_by_every_quorum() {
 
 /// Returns how many keys a quorum scan lists through a node that missed half of them. Every other key that
 /// all replicas hold is deleted, so that replies with equally many live keys end at different positions.
-fn listed_where_half_is_missing(prepare: impl Fn(&mut Cluster)) -> usize {
+fn listed_where_half_is_missing() -> usize {
     let mut cluster = filled(3);
-    prepare(&mut cluster);
     for number in (0..KEYS).step_by(2) {
         cluster.key = name(number).into();
         let basis = Basis::Context(cluster.get(0, Level::All).context);
@@ -115,18 +114,7 @@ fn listed_where_half_is_missing(prepare: impl Fn(&mut Cluster)) -> usize {
 
 #[test]
 fn a_page_ends_where_the_replica_has_looked_that_has_looked_least_far() {
-    assert_eq!(listed_where_half_is_missing(|_| {}), 2 * KEYS - KEYS / 2);
-}
-
-#[test]
-fn a_page_that_ends_further_on_is_noticed() {
-    let has_bug = |cluster: &mut Cluster| {
-        cluster
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.node_services.config.mutant = Some(crate::base::mutant::Mutant::ListSkips));
-    };
-    assert!(listed_where_half_is_missing(has_bug) < 2 * KEYS - KEYS / 2);
+    assert_eq!(listed_where_half_is_missing(), 2 * KEYS - KEYS / 2);
 }
 
 #[test]

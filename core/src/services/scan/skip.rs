@@ -6,10 +6,9 @@
 
 use super::{Answer, Leg, Range, ScanRequest, Skip, Stretch};
 use crate::base::id::Millis;
-use crate::base::mutant::mutant;
 use crate::base::rows::Rows;
 use crate::cluster::placement::Placement;
-use crate::model::catalog::{Policy, Protocol};
+use crate::model::catalog::Policy;
 use crate::model::request::Show;
 use crate::model::storage_key;
 use crate::model::version::{Digest, KeyState, codec};
@@ -60,7 +59,7 @@ impl Answer {
             if skip.with_digest {
                 hasher.update(&(row.key.len() as u64).to_be_bytes());
                 hasher.update(row.key);
-                hasher.update(&state.digest().0);
+                hasher.update(&state.digest_of_versions().0);
             }
         }
         hasher.finalize_xof().fill(&mut stretch.digest.0);
@@ -76,13 +75,7 @@ impl Answer {
 impl<W> Leg<W> {
     /// Returns the request for the next round, if an ordinary round that read as far as `upto` seems to have
     /// ended within a stretch.
-    pub(super) fn first_skip(
-        &self,
-        ctx: &StepContext,
-        place: &Placement,
-        answers: &[Answer],
-        upto: &Bytes,
-    ) -> Option<Skip> {
+    pub(super) fn first_skip(&self, place: &Placement, answers: &[Answer], upto: &Bytes) -> Option<Skip> {
         let ScanRequest { entry, gets_differing, wall, .. } = &self.wanted;
         let is_within = upto != self.part.end() && answers.iter().all(|answer| answer.is_all_dead(*wall));
         if !is_within || !self.may_skip(place) {
@@ -90,8 +83,7 @@ impl<W> Leg<W> {
         }
         // An atomic delete that only some replicas hold may not be chosen. A feed, too, needs a get of each key
         // on which they differ.
-        let must_be_equal = entry.settings.policy == Policy::Atomic || *gets_differing;
-        let with_digest = must_be_equal && !mutant!(ctx, ScanSkipsUnequal);
+        let with_digest = entry.settings.policy == Policy::Atomic || *gets_differing;
         Some(Skip { records_max: RECORDS_FIRST, wall: *wall, with_digest })
     }
 
@@ -119,7 +111,7 @@ impl<W> Leg<W> {
     fn may_skip(&self, place: &Placement) -> bool {
         let ScanRequest { entry, show, .. } = &self.wanted;
         // A listing of conflicts skips whole slots instead.
-        if *show == Show::Conflicts || place.metadata_service.catalog().protocol() < Protocol::V9 {
+        if *show == Show::Conflicts {
             return false;
         }
         if entry.settings.policy != Policy::Atomic {

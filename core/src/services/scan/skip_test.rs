@@ -2,7 +2,6 @@
 
 use crate::base::id::RequestId;
 use crate::base::key;
-use crate::base::mutant::Mutant;
 use crate::base::ring::token;
 use crate::model::catalog::Policy;
 use crate::model::request::{Basis, Level, Operation, Outcome, SCAN_BYTES_MAX, Scan, Show};
@@ -199,16 +198,13 @@ fn missed_writes_are_found_and_repaired() {
 /// The scan cannot tell this delete from one that a single replica accepted, whose value could return.
 #[test]
 fn an_atomic_delete_is_completed() {
-    for mutant in [None, Some(Mutant::ScanSkipsUnequal)] {
-        let mut queue = Queue::new(Policy::Atomic);
-        queue.cluster.set_mutant(mutant);
-        queue.put(0..1, None);
-        queue.delete(0..1);
-        queue.put(2..3, None);
-        queue.cluster.isolate(queue.lagging);
-        queue.put(1..2, None);
-        queue.delete(1..2);
-        assert_eq!(queue.head(queue.writer, false), Some(item(2)));
-        assert_eq!(queue.cluster.disks[queue.lagging].contains_key(&queue.object(1)), mutant.is_none());
-    }
+    let mut queue = Queue::new(Policy::Atomic);
+    queue.put(0..1, None);
+    queue.delete(0..1);
+    queue.put(2..3, None);
+    queue.cluster.isolate(queue.lagging);
+    queue.put(1..2, None);
+    queue.delete(1..2);
+    assert_eq!(queue.head(queue.writer, false), Some(item(2)));
+    assert!(queue.cluster.disks[queue.lagging].contains_key(&queue.object(1)));
 }

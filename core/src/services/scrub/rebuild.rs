@@ -30,12 +30,11 @@ use super::replace::fetch_range;
 use super::{Action, DAMAGE_RETRY_MS, RETRY_MS, Scrub, Task};
 use crate::base::budget::KEY_COST_BYTES;
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
-use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
 use crate::cluster::placement::Placement;
 use crate::model::storage_key;
 use crate::model::target::Target;
-use crate::model::version::{Kind, codec};
+use crate::model::version::codec;
 use crate::protocol::event::{Effect, Notice, Record, ScanPage, StorageFailure};
 use crate::protocol::message::scrub::Found;
 use crate::runtime::step::{Component, PageSize, StepContext};
@@ -164,12 +163,9 @@ impl Scrub {
         if rebuild.failed {
             return self.postpone_rebuild(ctx);
         }
-        if mutant!(ctx, ExciseBeforeRebuild) {
-            return self.end_rebuild(ctx, place);
-        }
         let (keyspace, from, to) = (rebuild.keyspace, rebuild.cursor.clone(), rebuild.to.clone());
         let kind = place.metadata_service.by_id(keyspace).map(|entry| entry.settings.policy.kind());
-        if kind == Some(Kind::Atomic) && !mutant!(ctx, ScrubWithoutFence) {
+        if kind.is_some_and(|kind| place.metadata_service.runs_paxos(kind)) {
             if self.fenced_at < rebuild.seen {
                 self.fenced_at = rebuild.seen;
                 self.actions.push(Action::Fence);

@@ -93,8 +93,7 @@ impl Scrub {
             }
             return;
         }
-        let finalized = place.metadata_service.catalog().protocol();
-        if let Some(op) = self.pass.save(storage_key::scrub_pass(), ctx.now, finalized) {
+        if let Some(op) = self.pass.save(storage_key::scrub_pass(), ctx.now) {
             ctx.write(vec![op], Durability::None);
         }
     }

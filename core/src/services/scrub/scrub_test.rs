@@ -44,7 +44,7 @@ fn with_value(record: &Record, value: &'static str) -> Record {
         KeyState::Lww(register) => {
             let (dot, mut version) = register.winner.unwrap();
             version.content = Content::Value(other);
-            KeyState::Lww(Register { winner: Some((dot, version)) })
+            KeyState::Lww(Register::of(dot, version))
         }
         KeyState::Lattice(fragments) => {
             let claim = fragments.iter().next().unwrap().claim.clone();
@@ -325,8 +325,8 @@ fn a_key_that_damage_hid_with_its_leaf_reaches_the_replicas_that_lack_it() {
     let (mut cluster, key) = cluster(Policy::Siblings);
     let keyspace = storage_key::keyspace_of(&key);
     let leaf = storage_key::leaf(keyspace, token(keyspace, KEY).slot());
-    for node in 0..3 {
-        cluster.disks[node].remove(&leaf);
+    for disk in &mut cluster.disks {
+        disk.remove(&leaf);
     }
     for node in [1, 2] {
         cluster.disks[node].remove(&key);

@@ -9,7 +9,6 @@ use super::index::{KeyRange, Note, Scan, is_one_key};
 use super::pace::proposal_bytes_max;
 use super::{Action, GcView, Task, TombstoneGc, to_retire};
 use crate::base::id::{KeyspaceId, Millis, NodeId};
-use crate::base::mutant::mutant;
 use crate::base::ring::Scope;
 use crate::model::catalog::KeyspaceEntry;
 use crate::model::storage_key;
@@ -157,7 +156,7 @@ impl TombstoneGc {
         let scope = cluster_view.scope(&entry, token);
         let away: Vec<NodeId> =
             scope.iter().copied().filter(|node| !cluster_view.place.is_reachable(*node)).collect();
-        if (!away.is_empty() && !mutant!(ctx, ReapByTime)) || is_paused {
+        if !away.is_empty() || is_paused {
             self.coordinator.blocked_by.extend(away);
             self.index.skip_slot(range.0, self.rescan_time(ctx));
             gathering.skipped += 1;
@@ -195,7 +194,7 @@ impl TombstoneGc {
             has_backlog = self.coordinator.pace.gathered(keyspace, is_full, gathering.keyspaces.len() - 1);
         }
         if let Some(batch) = gathering.batch {
-            return self.begin_round(ctx, cluster_view, batch, gathering.ranges, has_backlog);
+            return self.begin_round(ctx, batch, gathering.ranges, has_backlog);
         }
         self.coordinator.counts.blocked += u64::from(gathering.skipped > 0 || gathering.lacks_memory);
         self.coordinator.silent.clear();
@@ -269,6 +268,12 @@ impl TombstoneGc {
         let later = gone_at.filter(|at| *at > now);
         let note =
             |due: Millis| Note::of(storage_key, later.map_or(due, |at| at.min(due))).counting(&state, now);
+        if state.open_proposal().is_some() {
+            gathering.bytes += ROUND_WEIGHT_BYTES;
+            self.coordinator.pace.began_atomic_round(entry.id);
+            self.actions.push(Action::Settle(target));
+            return Some(note(again));
+        }
         let action = if let Some(gone_at) = gone_at.filter(|at| *at <= now) {
             if matches!(&state, KeyState::Atomic(it) if !it.is_removable()) {
                 gathering.bytes += ROUND_WEIGHT_BYTES;
@@ -287,7 +292,7 @@ impl TombstoneGc {
             }
             GcAction::Remove
         } else {
-            let dead = to_retire(cluster_view.membership, &state);
+            let dead = to_retire(cluster_view.membership, storage_key, &state);
             if dead.is_empty() {
                 return later.map(note);
             }
@@ -302,7 +307,7 @@ impl TombstoneGc {
         }
         let outline = codec::record(&state);
         gathering.bytes += target.key.len() + outline.head.len();
-        if state.has_values() && (action != GcAction::Remove || !cluster_view.all_pack_markers()) {
+        if state.has_values() && action != GcAction::Remove {
             gathering.bytes += VALUE_WEIGHT_BYTES;
         }
         let scope = cluster_view.scope(&target.entry, target.token);

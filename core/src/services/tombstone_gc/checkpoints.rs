@@ -17,9 +17,9 @@
 use super::{Action, GcView, TombstoneGc, to_retire};
 use crate::base::counters::Counters;
 use crate::base::id::{ActorId, Dot, KeyspaceId, Millis};
-use crate::base::mutant::mutant;
+use crate::model::storage_key;
 use crate::model::target::Target;
-use crate::model::version::{DotSet, Fragment, KeyState, Kind, codec};
+use crate::model::version::{DotSet, KeyState, Kind, codec};
 use crate::protocol::message::tombstone_gc::{GcAction, GcCandidate};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -115,10 +115,6 @@ impl TombstoneGc {
         dead: Vec<ActorId>,
     ) -> Result<GcAction, Millis> {
         let KeyState::Lattice(fragments) = state else { return Ok(GcAction::Retire(dead)) };
-        let outlives = |value: &Fragment| !value.claim.without(&dead).is_empty();
-        if mutant!(ctx, RetireAtOnce) && fragments.iter().all(outlives) {
-            return Ok(GcAction::Retire(dead));
-        }
         let Some(checkpoint) = self.checkpoints.get(key) else { return Ok(GcAction::Agree) };
         match &checkpoint.set {
             None if ctx.now < checkpoint.until => Err(checkpoint.until),
@@ -146,7 +142,7 @@ impl TombstoneGc {
         else {
             return;
         };
-        let actors = to_retire(cluster_view.membership, &state);
+        let actors = to_retire(cluster_view.membership, &storage_key::object(keyspace, &subject.key), &state);
         if state.kind() != Kind::Lattice || actors.is_empty() {
             return;
         }

@@ -5,7 +5,7 @@
 
 use super::gc_marker::Filtered;
 use super::gc_markers::GcMarkers;
-use crate::base::id::{KeyspaceId, OpId};
+use crate::base::id::{KeyspaceId, Millis, OpId};
 use crate::model::storage_key;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, KeyState, Stamp, codec};
@@ -112,11 +112,6 @@ impl GcMarkers {
         self.get(&target.storage_key).is_some_and(|gc_marker| gc_marker.closed)
     }
 
-    /// Returns whether a closed round has removed the whole key.
-    pub(crate) fn is_reaped(&self, target: &Target) -> bool {
-        self.get(&target.storage_key).is_some_and(|gc_marker| gc_marker.is_reaped())
-    }
-
     /// Returns whether closing the key's round removes this stored state.
     pub(crate) fn removes(&self, storage_key: &Bytes, state: &KeyState) -> bool {
         self.get(storage_key).is_some_and(|gc_marker| gc_marker.removes(state))
@@ -146,6 +141,11 @@ impl GcMarkers {
     /// Returns the timestamp that an `lww` write must exceed to win over a collected delete.
     pub(crate) fn collected_stamp(&self, target: &Target) -> Stamp {
         self.get(&target.storage_key).map(|gc_marker| gc_marker.remains().stamp()).unwrap_or_default()
+    }
+
+    /// Returns the latest time of any write whose request a remembered round has removed.
+    pub(crate) fn last_collected_write(&self, target: &Target) -> Option<Millis> {
+        self.get(&target.storage_key)?.last_collected_write()
     }
 
     /// Returns whether [`GcMarkers::gate`] would drop a record although its sender waits for an acknowledgement.

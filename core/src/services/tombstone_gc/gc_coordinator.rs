@@ -16,7 +16,6 @@ use super::index::KeyRange;
 use super::pace::Pace;
 use super::{Action, GcView, TombstoneGc};
 use crate::base::id::{Millis, NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::model::config::Config;
 use crate::model::target::Target;
 use crate::protocol::message::tombstone_gc::{GcAction, TombstoneGcMessage};
@@ -144,7 +143,6 @@ impl TombstoneGc {
     pub(super) fn begin_round(
         &mut self,
         ctx: &mut StepContext,
-        cluster_view: &GcView,
         batch: Batch,
         ranges: BTreeSet<KeyRange>,
         has_backlog: bool,
@@ -152,12 +150,6 @@ impl TombstoneGc {
         self.coordinator.counts.rounds += 1;
         let (id, members, until) = (ctx.op(), batch.members(), ctx.now.after(round_timeout_ms(ctx.config)));
         let round = Round { id, batch, ranges, members, ticks: Vec::new(), until, has_backlog };
-        if mutant!(ctx, ReapByTime) {
-            return self.commit_round(ctx, cluster_view, round);
-        }
-        if mutant!(ctx, RetireUnagreed) {
-            return self.retire_unagreed(ctx, cluster_view, round);
-        }
         let (members, keyspace) = (Vec::from_iter(round.members.iter().copied()), round.batch.keyspace);
         for &to in &members {
             let subjects = round.batch.part_of(to).cloned().collect();
@@ -167,16 +159,6 @@ impl TombstoneGc {
             );
         }
         self.coordinator.stage = Stage::Confirming(round, BTreeMap::new());
-    }
-
-    /// Retires dead actors without agreement. Only used by `Mutant::RetireUnagreed`.
-    fn retire_unagreed(&mut self, ctx: &mut StepContext, cluster_view: &GcView, mut round: Round) {
-        let agreed = round.batch.take(&GcAction::Agree);
-        agreed
-            .iter()
-            .for_each(|subject| self.checkpoint_key(ctx, cluster_view, round.batch.keyspace, subject));
-        round.batch.take(&GcAction::Remove);
-        self.commit_round(ctx, cluster_view, round);
     }
 
     /// Handles a member's reply to `Confirm`.
@@ -285,8 +267,7 @@ impl TombstoneGc {
         self.coordinator.closing.insert(id, ending);
         // Scan these ranges once more soon, to establish that nothing is left in them.
         self.postpone_ranges(ctx, &ranges);
-        if has_backlog && cluster_view.all_pack_markers() && self.coordinator.closing.len() < CLOSING_TO_WAIT
-        {
+        if has_backlog && self.coordinator.closing.len() < CLOSING_TO_WAIT {
             self.begin_gathering(ctx, cluster_view);
         }
     }

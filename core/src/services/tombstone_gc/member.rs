@@ -11,9 +11,9 @@
 use super::gc_coordinator::round_timeout_ms;
 use super::gc_marker::GcMarker;
 use super::{Action, GcView, Task, TickWaiter, TombstoneGc};
-use crate::base::id::{ActorId, KeyspaceId, NodeId, OpId};
+use crate::base::id::{ActorId, KeyspaceId, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
-use crate::model::catalog::KeyspaceEntry;
+use crate::model::catalog::{KeyspaceEntry, Protocol};
 use crate::model::target::Target;
 use crate::model::version::{FIRST_ATTEMPTS, KeyState, Kind, codec};
 use crate::protocol::event::{Effect, Record, StorageFailure};
@@ -133,9 +133,6 @@ impl TombstoneGc {
         }
         let count = subjects.len();
         let bytes_max = cluster_view.config.gc_marker_bytes;
-        if mutant!(cluster_view.config, EvictsGcMarkers) && self.gc_markers.bytes() >= bytes_max {
-            self.gc_markers.evict();
-        }
         let is_full = self.gc_markers.bytes() >= bytes_max;
         self.member.counts.refusals += u64::from(is_full);
         let known = keyspace.filter(|entry| {
@@ -161,8 +158,13 @@ impl TombstoneGc {
                 outline.is_some() && asks_scope && cluster_view.collector(&target) == Some(coordinator);
             confirmed[index] &= self.gc_markers.has_room_for(&subject.action, bytes_max);
             confirmed[index] &= cluster_view.may_collect(&entry, target.token);
-            if let Some(KeyState::Atomic(acceptor)) = outline.as_ref().filter(|_| confirmed[index]) {
-                self.actions.push(Action::RaiseBallotFloor(acceptor.promised));
+            if let Some(outline) = outline.as_ref().filter(|_| confirmed[index]) {
+                self.actions.push(Action::RaiseBallotFloor(outline.ballots().0));
+                if subject.action == GcAction::Remove
+                    && cluster_view.place.metadata_service.catalog().protocol() >= Protocol::V11
+                {
+                    self.actions.push(Action::RecordRemoval(Millis(outline.stamp().millis)));
+                }
             }
             self.gc_markers.watch(target.storage_key.clone(), round);
             known.push((target, outline.unwrap_or_else(|| KeyState::empty(kind)), subject));
@@ -262,6 +264,8 @@ impl TombstoneGc {
         let agrees = held.is_some_and(|held| {
             let is_due = held.collectable_at().is_some_and(|at| at <= now);
             match (&subject.action, &held, &outline) {
+                // The proposal may hold a version whose dot would be forgotten.
+                _ if held.open_proposal().is_some() => false,
                 // Only some replicas may have joined the fragments before they expired. Repair cannot even that out,
                 // because this round's markers cover both forms.
                 (GcAction::Remove, KeyState::Lattice(held), KeyState::Lattice(proposed)) => {
@@ -307,7 +311,6 @@ impl TombstoneGc {
         subject: GcCandidate,
         closed: bool,
     ) -> bool {
-        let at_once = mutant!(cluster_view.config, RetireAtOnce).then(|| outline.clone());
         self.gc_markers.withdraw_proposed(&target.storage_key);
         let older = self.gc_markers.get(&target.storage_key);
         let older = older.as_deref();
@@ -315,9 +318,6 @@ impl TombstoneGc {
         let (was_there, touched) = (same.is_some(), same.is_some_and(|older| older.touched));
         let GcCandidate { outline: record, action, .. } = subject;
         let mut gc_marker = GcMarker::new(round, outline, record, action, older);
-        if let Some(outline) = at_once {
-            gc_marker.retires_at_once(&outline);
-        }
         (gc_marker.closed, gc_marker.touched) = (closed, touched);
         let scope = cluster_view.place.replica_map(&target.entry).scope(target.token);
         // Twice the timeout leaves a slow disk the time to close the key.
@@ -501,5 +501,4 @@ fn may_be_busy(cluster_view: &GcView, target: &Target, subject: &GcCandidate) ->
     matches!(&subject.action, GcAction::Retire(actors) if actors[..] == [FIRST_ATTEMPTS])
         && cluster_view.is_primary(target)
         && !cluster_view.hints.holds(&target.storage_key)
-        && !mutant!(cluster_view.config, BusyKeyKeepsAttempts)
 }

@@ -42,10 +42,10 @@ use crate::base::ring::{RingToken, Scope};
 use crate::cluster::membership::{Membership, RunningIdentity};
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::placement::Placement;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::config::Config;
 use crate::model::target::Target;
-use crate::model::version::{Ballot, DotSet, FIRST_ATTEMPTS, KeyState};
+use crate::model::version::{Ballot, CheckedDots, DotSet, FIRST_ATTEMPTS, KeyState};
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
 use crate::runtime::step::{self, Component, StepContext, Tasks, Timer};
 use crate::services::handoff::Hints;
@@ -113,8 +113,12 @@ pub(crate) enum Action {
     Checkpoint { target: Target, actors: Vec<ActorId>, did: DotSet },
     /// Refuse votes up to this ballot, because an atomic key that promised it may be removed.
     RaiseBallotFloor(Ballot),
+    /// Remember across a restart that a key which was last written at this time may be removed.
+    RecordRemoval(Millis),
     /// Get an atomic key, which completes its last round or has its expiry chosen.
     GetAtomic(Target),
+    /// Decide the open proposal of a key, which a walk has found after a restart.
+    Settle(Target),
     /// Report ranges of the disk that cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
     /// Report a key that was found on disk with this state, and that may not be tracked in memory.
@@ -189,16 +193,7 @@ impl GcView<'_> {
         let replica_map = self.place.replica_map(entry);
         let mut scope = replica_map.scope(token);
         scope.retain(|node| !self.place.is_forgotten(*node));
-        if mutant!(self.config, StrayNotAsked) {
-            scope.retain(|node| replica_map.holds(*node, token));
-        }
         scope
-    }
-
-    /// Returns whether all members pack their markers and remove a key without reading its value. The full pace would
-    /// fill the memory of an older release.
-    fn all_pack_markers(&self) -> bool {
-        self.place.metadata_service.catalog().protocol() >= Protocol::V9
     }
 
     /// Returns the needed members that are unreachable.
@@ -234,8 +229,9 @@ pub(crate) fn collector(
 
 /// Returns the dead actors that can be retired from a key's context, or none if there are too few to justify
 /// a round.
-fn to_retire(membership: &Membership, state: &KeyState) -> Vec<ActorId> {
-    let mut dead = state.retirable(|actor| membership.is_dead_actor(actor));
+fn to_retire(membership: &Membership, storage_key: &Bytes, state: &KeyState) -> Vec<ActorId> {
+    let is_past_term = |actor| CheckedDots::of(storage_key).is_before(actor, state.ballots().1);
+    let mut dead = state.retirable(|actor| membership.is_dead_actor(actor) || is_past_term(actor));
     if has_many_first_attempts(state) && dead.contains(&FIRST_ATTEMPTS) {
         // On their own, they can be retired while the key is being written.
         return vec![FIRST_ATTEMPTS];
@@ -263,7 +259,7 @@ impl TombstoneGc {
     /// Starts the periodic collection.
     pub(crate) fn start(&mut self, ctx: &mut StepContext) {
         self.gc_markers.set_secret(&ctx.config.fresh_secret);
-        self.gc_markers.is_disabled = mutant!(ctx, NoGcMarker) || mutant!(ctx, ReapByTime);
+        self.gc_markers.is_disabled = mutant!(ctx, NoGcMarker);
         if ctx.config.collect_period_ms == 0 {
             return;
         }
@@ -392,7 +388,7 @@ impl TombstoneGc {
         self.largest[0] = self.largest[0].max(actors);
         let gone_at = state.collectable_at();
         let is_long = actors > RETIRE_FROM || has_many_first_attempts(state);
-        let may_retire = is_long && !to_retire(membership, state).is_empty();
+        let may_retire = is_long && !to_retire(membership, &target.storage_key, state).is_empty();
         if (gone_at.is_none() && !may_retire) || !collects() {
             return;
         }

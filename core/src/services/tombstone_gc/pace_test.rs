@@ -1,7 +1,6 @@
 //! Scenario tests of the pace of tombstone GC, and of its memory limit.
 
 use super::CollectionView;
-use crate::base::mutant::Mutant;
 use crate::base::ring::PlanVersion;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::request::{Basis, Level};
@@ -65,28 +64,23 @@ fn expired_keys_count_while_collection_is_blocked() {
 
 #[test]
 fn a_full_node_keeps_its_markers_and_waits() {
-    for mutant in [None, Some(Mutant::EvictsGcMarkers)] {
-        let mut cluster = sessions(Policy::Siblings, 1);
-        cluster.set_mutant(mutant);
-        let config = &mut cluster.nodes[1].node_services.config;
-        (config.gc_marker_bytes, config.gc_marker_ms) = (1, 20_000);
-        let (keyspace, key) = (cluster.nodes[0].catalog().keyspaces["k"].id, cluster.key.clone());
-        let record = cluster.disks[0][&storage_key::object(keyspace, &key)].clone();
-        cluster.run_for(TTL_MS + 2 * PERIOD_MS);
-        assert_eq!(stored(&cluster).len(), 0);
+    let mut cluster = sessions(Policy::Siblings, 1);
+    let config = &mut cluster.nodes[1].node_services.config;
+    (config.gc_marker_bytes, config.gc_marker_ms) = (1, 20_000);
+    let (keyspace, key) = (cluster.nodes[0].catalog().keyspaces["k"].id, cluster.key.clone());
+    let record = cluster.disks[0][&storage_key::object(keyspace, &key)].clone();
+    cluster.run_for(TTL_MS + 2 * PERIOD_MS);
+    assert_eq!(stored(&cluster).len(), 0);
 
-        leave_tombstones(&mut cluster, 10);
-        cluster.run_for(2_000);
-        let message =
-            Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key: key.clone(), record };
-        cluster.queue.push_back((1, Event::Message { from: cluster.id(0), message }));
-        cluster.run();
-        assert_eq!(stored(&cluster).contains(&key), mutant.is_some());
-        if mutant.is_none() {
-            assert_eq!(stored(&cluster).len(), 10);
-            assert!(cluster.nodes[1].collection(cluster.now).gc_marker_refusals > 0);
-            cluster.run_for(25_000);
-            assert!(stored(&cluster).len() < 10, "the first marker has expired");
-        }
-    }
+    leave_tombstones(&mut cluster, 10);
+    cluster.run_for(2_000);
+    let message =
+        Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key: key.clone(), record };
+    cluster.queue.push_back((1, Event::Message { from: cluster.id(0), message }));
+    cluster.run();
+    assert!(!stored(&cluster).contains(&key));
+    assert_eq!(stored(&cluster).len(), 10);
+    assert!(cluster.nodes[1].collection(cluster.now).gc_marker_refusals > 0);
+    cluster.run_for(25_000);
+    assert!(stored(&cluster).len() < 10, "the first marker has expired");
 }

@@ -7,7 +7,7 @@ use super::{GcView, TombstoneGc};
 use crate::base::mutant::mutant;
 use crate::base::ring::RingToken;
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::config::Config;
 use crate::model::layout::OtherScopes;
 
@@ -26,9 +26,8 @@ pub(crate) fn has_stable_scope(
         OtherScopes::Anywhere => false,
         OtherScopes::Known { ring, altered } => {
             let factor = metadata_service.replica_map(entry).factor();
-            let fallbacks = if mutant!(config, ComparesOnlyPrimaries) { 0 } else { config.fallbacks_max };
             !altered.contains(&entry.name)
-                && metadata_service.ring().has_same_replicas(ring, factor, fallbacks, token)
+                && metadata_service.ring().has_same_replicas(ring, factor, config.fallbacks_max, token)
         }
     }
 }
@@ -44,8 +43,7 @@ impl GcView<'_> {
         match self.place.metadata_service.other_scopes() {
             // Outside a change, the sweep is already running.
             OtherScopes::Nowhere => self.may_store_former_copies(),
-            // Older releases confirm nothing during a change.
-            OtherScopes::Known { .. } => self.place.metadata_service.catalog().protocol() < Protocol::V9,
+            OtherScopes::Known { .. } => false,
             OtherScopes::Anywhere => true,
         }
     }

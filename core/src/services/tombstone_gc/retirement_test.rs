@@ -4,7 +4,8 @@ use crate::base::id::{ActorId, RequestId};
 use crate::base::ring::PlanVersion;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::request::{Basis, Level, Operation, Outcome, Presence, WriteReply};
+use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, WriteReply};
+use crate::model::target::Target;
 use crate::model::version::{Fragments, KeyState, codec};
 use crate::protocol::event::{Event, Record};
 use crate::protocol::message::Message;
@@ -35,11 +36,36 @@ fn applied(cluster: &mut Cluster, node: usize, op: &str) -> WriteReply {
     }
 }
 
-fn delete(cluster: &mut Cluster, node: usize, context: Bytes) {
+fn try_delete(cluster: &mut Cluster, node: usize, level: Level, context: Bytes) -> Outcome {
     let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
-    let basis = Basis::Context(context);
-    let outcome = cluster.request(node, Level::All, Operation::Delete { basis, request_id });
+    cluster.request(node, level, Operation::Delete { basis: Basis::Context(context), request_id })
+}
+
+fn delete(cluster: &mut Cluster, node: usize, context: Bytes) {
+    let outcome = try_delete(cluster, node, Level::All, context);
     assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
+}
+
+fn delete_in_vain(cluster: &mut Cluster, node: usize, context: Bytes) {
+    let outcome = try_delete(cluster, node, Level::All, context);
+    assert!(matches!(outcome, Outcome::Failed(Problem::Changed { .. })), "{outcome:?}");
+}
+
+/// Deletes at a fallback replica while that is cut off, and so cannot see that the value has further writes.
+fn delete_apart(cluster: &mut Cluster, fallback: usize, context: Bytes) {
+    let set_links = |cluster: &mut Cluster, up| {
+        for other in (0..cluster.nodes.len()).filter(|other| *other != fallback) {
+            cluster.link(fallback, other, up);
+        }
+        cluster.run();
+    };
+    cluster.isolate(fallback);
+    set_links(cluster, false);
+    let outcome = try_delete(cluster, fallback, Level::One, context);
+    assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
+    cluster.blocked_links.clear();
+    set_links(cluster, true);
+    cluster.run_for(3_000);
 }
 
 /// Crashes a node after each of `boots` operations, and returns the words written.
@@ -90,7 +116,7 @@ fn retire_calls(cluster: &Cluster) -> u64 {
 
 fn owner(cluster: &Cluster) -> usize {
     let entry = cluster.nodes[0].metadata_service.by_name("k").expect("the keyspace is there");
-    let target = crate::model::target::Target::new(entry, b"key");
+    let target = Target::new(entry, b"key");
     cluster
         .nodes
         .iter()
@@ -172,10 +198,10 @@ fn a_delete_that_never_met_the_dead_leaves_what_they_did() {
     let only_own = cluster.wrote(1, Level::All, "mine", Basis::Unsaid).context;
     let mut expected = crash_loop(&mut cluster, 0, 4);
     until_checkpointed(&mut cluster);
-    delete(&mut cluster, 1, only_own.clone());
+    delete_in_vain(&mut cluster, 1, only_own.clone());
     cluster.run_for(30_000);
     assert!(dead_and_named(&cluster).len() < 2, "{:?}", held(&cluster));
-    delete(&mut cluster, 2, only_own);
+    delete_in_vain(&mut cluster, 2, only_own);
     expected.push("mine".into());
     expected.sort();
     assert_eq!(words(&mut cluster, 0), expected, "update wins: the whole value stays");
@@ -204,21 +230,31 @@ fn partial_deletes_add_up() {
     // The last put is by an actor that stays alive.
     for order in [[0, 1, 2], [0, 2, 1], [2, 0, 1]] {
         for retires_before in 0..3 {
-            let mut cluster = cluster();
-            let contexts = [0, 1, 2]
-                .map(|node| cluster.wrote(node, Level::All, &format!("w{node}"), Basis::Unsaid).context);
+            let mut cluster = Cluster::new(4);
+            cluster.keyspace_with("k", Settings::new(Policy::Lattice(named("join"))));
+            let cluster_view = cluster.nodes[0].cluster_view();
+            let target = Target::new(cluster_view.metadata_service.by_name("k").unwrap(), &cluster.key);
+            let primaries = [0, 1, 2].map(|place| cluster.index(cluster_view.primaries(&target)[place]));
+            let fallback = (0..4).find(|node| !primaries.contains(node)).unwrap();
+            let contexts = [0, 1, 2].map(|put| {
+                cluster.wrote(primaries[put], Level::All, &format!("w{put}"), Basis::Unsaid).context
+            });
             cluster.run_for(1_000);
             for (step, put) in order.into_iter().enumerate() {
                 if step == retires_before {
-                    for node in [0, 1] {
-                        cluster.boot(node);
+                    for node in &primaries[..2] {
+                        cluster.boot(*node);
                         cluster.run_for(100);
                     }
                     cluster.run_for(60_000);
-                    assert!(named_actors(&cluster).iter().all(|actors| *actors <= 2), "{:?}", held(&cluster));
+                    assert!(named_actors(&cluster).iter().all(|actors| *actors <= 3), "{:?}", held(&cluster));
                 }
                 assert_eq!(words(&mut cluster, 0), ["w0", "w1", "w2"]);
-                delete(&mut cluster, step, contexts[put].clone());
+                if step < 2 {
+                    delete_apart(&mut cluster, fallback, contexts[put].clone());
+                } else {
+                    delete(&mut cluster, primaries[2], contexts[put].clone());
+                }
             }
             assert!(held(&cluster).iter().all(Fragments::is_empty), "{order:?}, {retires_before}");
         }
@@ -252,10 +288,7 @@ fn a_replica_that_was_away_and_one_that_says_what_was_long_ago_change_nothing() 
     cluster.run_for(120_000);
     assert!(named_actors(&cluster).iter().all(|actors| *actors <= 4), "{:?}", held(&cluster));
     // Deliver a long-delayed message.
-    let target = crate::model::target::Target::new(
-        cluster.nodes[0].metadata_service.by_name("k").expect("there"),
-        b"key",
-    );
+    let target = Target::new(cluster.nodes[0].metadata_service.by_name("k").expect("there"), b"key");
     for to in 0..3 {
         let record = codec::record(&KeyState::Lattice(old.clone()));
         let (keyspace, key) = (target.entry.id, target.key.clone());

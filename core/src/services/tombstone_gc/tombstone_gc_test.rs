@@ -407,9 +407,9 @@ fn keys_from_before_a_boot_are_found() {
     let context = put(&mut cluster, 0, "v");
     // Clear the index, as after a restart.
     delete(&mut cluster, 1, context);
-    for node in 0..3 {
-        cluster.nodes[node].tombstone_gc.index = super::Index::default();
-        cluster.nodes[node].walk_all();
+    for node in &mut cluster.nodes {
+        node.tombstone_gc.index = super::Index::default();
+        node.walk_all();
     }
     assert_eq!(views(&cluster)[owner(&cluster)].tombstones_known, 0);
     assert!(views(&cluster)[0].looking_back);
@@ -503,7 +503,10 @@ fn many_keys_are_collected_in_few_rounds() {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            lead_ms: None,
             store_by_ms: None,
+            entry: None,
+            session: None,
             sloppiness: crate::model::request::Sloppiness::Keyspace,
             operation,
         };

@@ -196,8 +196,7 @@ impl TombstoneGc {
         if let Some((at, _)) = self.walk.ranges.last_mut() {
             *at = page.next.unwrap_or(to);
             self.walk.pass.position = Some(at.clone());
-            let finalized = cluster_view.place.metadata_service.catalog().protocol();
-            if let Some(op) = self.walk.pass.save(storage_key::walk_pass(), ctx.now, finalized) {
+            if let Some(op) = self.walk.pass.save(storage_key::walk_pass(), ctx.now) {
                 ctx.write(vec![op], Durability::None);
             }
         }

@@ -2,7 +2,7 @@
 
 use super::transfer_test::{KEYS, commit, filled, layout, name, reads_all, stored, until};
 use crate::base::ring::{Arcs, Transition, token};
-use crate::model::catalog::{Policy, Protocol, Settings};
+use crate::model::catalog::{Policy, Settings};
 use crate::model::chunk::DiskUse;
 use crate::model::layout::{Edit, Phase};
 use crate::model::plugin::{PluginFacts, World};
@@ -258,26 +258,23 @@ fn an_image_of_a_joiner_from_before_its_chunks_is_refused() {
 #[test]
 fn a_chunk_waits_for_a_key_that_is_being_read_and_is_not_hidden_by_its_write() {
     use crate::protocol::event::Event;
-    for mutant in [None, Some(crate::base::mutant::Mutant::ImportBeneathLoadedKey)] {
-        let mut cluster = filled(1);
-        let (keyspace, key) = (cluster.nodes[0].catalog().keyspaces["k"].id, cluster.key.clone());
-        let storage_key = crate::model::storage_key::object(keyspace, &key);
-        let record = cluster.disks[0][&storage_key].clone();
-        cluster.wrote(0, Level::One, "a sibling", Basis::Blind);
-        let joiner = cluster.invite(0);
-        cluster.nodes[joiner].node_services.config.mutant = mutant;
-        commit(&mut cluster, Vec::new());
-        // A copy of the older state arrives, and the joiner's read of the key is slow.
-        let message = Message::Replicate { plan: layout(&cluster).plan, op: None, keyspace, key, record };
-        let (event, mut effects) = (Event::Message { from: cluster.id(0), message }, Vec::new());
-        cluster.nodes[joiner].handle(cluster.now, event, &mut effects);
-        let [Effect::ReadHead { ticket, .. }] = effects[..] else { panic!("{effects:?}") };
-        cluster.run_for(600);
-        cluster.queue.push_back((joiner, Event::ReadDone { ticket, result: Ok(None) }));
-        cluster.advance(10);
-        cluster.advance(10);
-        assert_eq!(cluster.disks[joiner][&storage_key] == cluster.disks[0][&storage_key], mutant.is_none());
-    }
+    let mut cluster = filled(1);
+    let (keyspace, key) = (cluster.nodes[0].catalog().keyspaces["k"].id, cluster.key.clone());
+    let storage_key = crate::model::storage_key::object(keyspace, &key);
+    let record = cluster.disks[0][&storage_key].clone();
+    cluster.wrote(0, Level::One, "a sibling", Basis::Blind);
+    let joiner = cluster.invite(0);
+    commit(&mut cluster, Vec::new());
+    // A copy of the older state arrives, and the joiner's read of the key is slow.
+    let message = Message::Replicate { plan: layout(&cluster).plan, op: None, keyspace, key, record };
+    let (event, mut effects) = (Event::Message { from: cluster.id(0), message }, Vec::new());
+    cluster.nodes[joiner].handle(cluster.now, event, &mut effects);
+    let [Effect::ReadHead { ticket, .. }] = effects[..] else { panic!("{effects:?}") };
+    cluster.run_for(600);
+    cluster.queue.push_back((joiner, Event::ReadDone { ticket, result: Ok(None) }));
+    cluster.advance(10);
+    cluster.advance(10);
+    assert_eq!(cluster.disks[joiner][&storage_key], cluster.disks[0][&storage_key]);
 }
 
 #[test]
@@ -307,23 +304,4 @@ fn a_new_disk_sends_only_rebuilt_ranges() {
         let primaries = map.primaries(slot.first_token());
         assert!(primaries.contains(&cluster.id(emptied)) && !primaries.contains(&cluster.id(down)));
     }
-}
-
-#[test]
-fn finalizing_during_a_replacement_skips_no_range() {
-    let mut cluster = filled(3);
-    let joiner = cluster.invite(0);
-    let mut settings = cluster.nodes[0].catalog().cluster_settings.clone().unwrap();
-    settings.protocol = Protocol::V8;
-    cluster.decree(0, |decree| decree.entries.cluster_settings = Some(settings));
-    cluster.run_for(2_000);
-    // The first chunks fail, so that all keys are left when the donors change.
-    cluster.chunk_keys_max = 0;
-    commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
-    cluster.run_for(600);
-    cluster.admin_request(0, AdminRequest::Finalize);
-    assert_eq!((cluster.nodes[0].catalog().protocol(), stored(&cluster, joiner)), (Protocol::NEWEST, 0));
-    cluster.chunk_keys_max = 8;
-    until(&mut cluster, Some(Phase::Join));
-    assert_eq!(stored(&cluster, joiner), KEYS);
 }

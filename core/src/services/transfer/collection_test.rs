@@ -3,7 +3,7 @@
 use super::transfer_test::{commit, layout, name, until};
 use crate::base::id::RequestId;
 use crate::base::ring::token;
-use crate::model::catalog::{Policy, Protocol};
+use crate::model::catalog::Policy;
 use crate::model::layout::{Edit, Phase};
 use crate::model::request::{Basis, Level, Operation, Outcome};
 use crate::model::storage_key;
@@ -99,20 +99,6 @@ fn a_change_of_copies_pauses_only_its_keyspace() {
         stall_in_settled(&mut cluster, ChangeControl::Resume);
         assert_eq!(uncollected(&mut cluster, KEYS, Phase::Settled).len(), left);
     }
-}
-
-#[test]
-fn all_keys_wait_until_finalization() {
-    let mut cluster = paused_change_of_copies("other");
-    let mut settings = cluster.nodes[0].catalog().cluster_settings.clone().unwrap();
-    settings.protocol = Protocol::V8;
-    cluster.decree(0, |decree| decree.entries.cluster_settings = Some(settings));
-    cluster.run_for(2_000);
-    assert_eq!(uncollected(&mut cluster, KEYS, Phase::Copy).len(), KEYS);
-
-    cluster.admin_request(0, AdminRequest::Finalize);
-    cluster.run_for(COLLECTION_MS);
-    assert_eq!((stored(&cluster).len(), layout(&cluster).phase()), (0, Some(Phase::Copy)));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::progress::{Cursor, Progress};
 use super::routes::{Purpose, Routes, keyspaces_from, share_before};
 use super::{Task, TransferView, Transfers};
 use crate::base::id::{Millis, NodeId, Ticket};
-use crate::base::mutant::{MutantSource, mutant};
+use crate::base::mutant::mutant;
 use crate::base::ring::{Arcs, RingArc, SECTORS, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::chunk::{CHUNK_BYTES_MAX, ChunkFailure, ChunkOrder, ChunkSent};
@@ -181,7 +181,7 @@ impl Transfers {
         for arc in Arcs::ALL.split(progress.arc_sectors).filter(|arc| left.within(*arc) != Arcs::NONE) {
             let is_rehearsed = moving.record.is_aborted || self.copying.rehearsed.within(arc) != Arcs::NONE;
             let purpose = if is_rehearsed { Purpose::Rehearsal } else { Purpose::Copy };
-            let mut routes = Routes::new(purpose, left.within(arc), ctx.config.active_mutant());
+            let mut routes = Routes::new(purpose, left.within(arc));
             let mut receivers = BTreeSet::new();
             for replica_map in place.metadata_service.replica_maps() {
                 receivers.extend(

@@ -10,7 +10,6 @@ use crate::base::id::NodeId;
 use crate::base::ring::{Arcs, RingArc, SECTORS};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::cluster::placement::Placement;
-use crate::model::catalog::Protocol;
 use crate::model::storage_key;
 use crate::protocol::event::{Record, WriteOp};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -54,9 +53,9 @@ impl Progress {
         {
             hasher.update(&word.to_be_bytes());
         }
-        // Finalization gives a leaving member's ranges to donors that have already reported them as copied.
+        // Stored progress whose mark lacks this word does not cover the ranges that donors copy for a leaver.
         let has_leavers = layout.moving.as_ref().is_some_and(|moving| !moving.leavers.is_empty());
-        if has_leavers && place.metadata_service.catalog().protocol() >= Protocol::V9 {
+        if has_leavers {
             hasher.update(b"donors");
         }
         let hash = hasher.finalize();

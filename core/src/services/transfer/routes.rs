@@ -4,7 +4,6 @@
 //! why these receivers are sufficient.
 
 use crate::base::id::{KeyspaceId, NodeId};
-use crate::base::mutant::{Mutant, mutant};
 use crate::base::ring::{Arcs, Factors, Overlap, ReplicaMap, SECTORS, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::catalog::KeyspaceEntry;
@@ -39,23 +38,22 @@ pub(super) struct Route {
 pub(super) struct Routes {
     pub(super) purpose: Purpose,
     pub(super) arcs: Arcs,
-    mutant: Option<Mutant>,
     by_copies: BTreeMap<Factors, Vec<Route>>,
 }
 
 impl Routes {
-    pub(super) fn new(purpose: Purpose, arcs: Arcs, mutant: Option<Mutant>) -> Routes {
-        Routes { purpose, arcs, mutant, by_copies: BTreeMap::new() }
+    pub(super) fn new(purpose: Purpose, arcs: Arcs) -> Routes {
+        Routes { purpose, arcs, by_copies: BTreeMap::new() }
     }
 
     /// Returns the route of `slot`, if it has one, and all routes after that slot.
     pub(super) fn from(&mut self, place: &Placement, replica_map: &ReplicaMap, slot: Slot) -> &[Route] {
-        let Routes { purpose, arcs, mutant, .. } = *self;
+        let Routes { purpose, arcs, .. } = *self;
         let routes = self.by_copies.entry(replica_map.factors().clone()).or_insert_with(|| {
             let mut routes: Vec<Route> = Vec::new();
             for overlap in arcs.split(SECTORS).flat_map(|arc| replica_map.overlaps(arc)) {
                 let (Overlap { first, last, .. }, receivers) =
-                    (&overlap, receivers(place, replica_map, purpose, mutant, &overlap));
+                    (&overlap, receivers(place, replica_map, purpose, &overlap));
                 match routes.last_mut() {
                     Some(before) if before.last.0 + 1 == first.0 && before.receivers == receivers => {
                         before.last = *last
@@ -106,28 +104,20 @@ fn receivers(
     place: &Placement,
     replica_map: &ReplicaMap,
     purpose: Purpose,
-    mutant: Option<Mutant>,
     overlap: &Overlap,
 ) -> Vec<NodeId> {
     let (layout, Overlap { read, other, .. }) = (place.metadata_service.layout(), overlap);
-    let datacenter_of = |node| place.ring.datacenter_of(node).filter(|_| !mutant!(mutant, PairsAcrossDcs));
-    let receivers_of = |source| {
-        let mut receivers = layout.receivers(source, (read, other), datacenter_of);
-        receivers.retain(|to| !(mutant!(mutant, PassOnlyLocal) && place.ring.are_remote(source, *to)));
-        receivers
-    };
+    let datacenter_of = |node| place.ring.datacenter_of(node);
+    let receivers_of = |source| layout.receivers(source, (read, other), datacenter_of);
     let copies_to = |to: &NodeId| {
         if read.contains(to) || !read.contains(&place.own) {
             return false;
         }
         let sources = read.iter().filter(|node| receivers_of(**node).contains(to));
         let source = sources.min_by_key(|node| place.ring.are_remote(**node, *to));
-        let protocol = place.metadata_service.catalog().protocol();
-        source.is_some_and(|source| {
-            layout.donor(protocol, place.ring, replica_map, overlap, *source) == place.own
-        })
+        source.is_some_and(|source| layout.donor(place.ring, replica_map, overlap, *source) == place.own)
     };
-    let correct: Vec<NodeId> = match purpose {
+    match purpose {
         Purpose::Copy => other.iter().copied().filter(copies_to).collect(),
         Purpose::Pass => receivers_of(place.own),
         Purpose::Rehearsal => {
@@ -136,10 +126,5 @@ fn receivers(
         }
         Purpose::Sweep if read.contains(&place.own) || other.contains(&place.own) => Vec::new(),
         Purpose::Sweep => layout.present_or_all(read),
-    };
-    if !mutant!(mutant, PassFromAnyReplica) || matches!(purpose, Purpose::Sweep) {
-        return correct;
     }
-    let source = read.iter().find(|node| other.contains(node)).or(read.first());
-    other.iter().copied().filter(|node| source == Some(&place.own) && !read.contains(node)).collect()
 }

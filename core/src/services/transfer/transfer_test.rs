@@ -243,193 +243,163 @@ fn a_message_is_read_as_it_was_written_and_never_in_part() {
     }
 }
 
-mod mutants {
+mod hazards {
     use super::*;
     use crate::base::id::ClientTicket;
-    use crate::base::mutant::Mutant;
     use crate::base::ring::token;
     use crate::model::request::Outcome;
     use crate::protocol::event::{Effect, Event};
 
     /// Returns a cluster at the start of the `Switch` phase, in which n3 replaces n1.
-    fn switching(mutant: Option<Mutant>) -> Cluster {
+    fn switching() -> Cluster {
         let mut cluster = filled(3);
         let joiner = cluster.invite(0);
         commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
         until(&mut cluster, Some(Phase::Switch));
-        cluster.nodes.iter_mut().for_each(|node| node.node_services.config.mutant = mutant);
         cluster
     }
 
     #[test]
     fn a_change_is_not_settled_while_a_member_may_still_read_the_old_holders() {
-        for mutant in [None, Some(Mutant::SettleBeforeHolders)] {
-            let mut cluster = switching(mutant);
-            cluster.crash(3, true);
-            cluster.run_for(10_000);
-            assert_eq!(layout(&cluster).phase() == Some(Phase::Switch), mutant.is_none());
-        }
+        let mut cluster = switching();
+        cluster.crash(3, true);
+        cluster.run_for(10_000);
+        assert_eq!(layout(&cluster).phase(), Some(Phase::Switch));
     }
 
     /// From Garage's manual: one layout version is applied on both sides of a network partition.
     #[test]
     fn of_two_commits_across_a_network_partition_one_holds_and_the_other_is_refused() {
-        for mutant in [None, Some(Mutant::TieBreakByClock)] {
-            let mut cluster = filled(3);
-            cluster.nodes[2].node_services.config.mutant = mutant;
-            let [first, second] = [0, 2].map(|node| {
-                let preview = AdminRequest::Preview(vec![Edit::Weight(name(node), 2.0)], When::Now);
-                let AdminReply::Preview(preview) = cluster.admin_request(node, preview) else {
-                    panic!("no preview")
-                };
-                AdminRequest::Commit { edits: preview.edits, digest: preview.digest, when: When::Now }
-            });
-            // Partition the network when only n0 knows that its change was chosen.
-            let before = cluster.nodes[0].metadata().head;
-            cluster.queue.push_back((0, Event::Admin { ticket: ClientTicket(1), request: first }));
-            cluster.run_until(|cluster| cluster.nodes[0].metadata().head != before);
-            cluster.queue.retain(|(_, event)| !matches!(event, Event::Message { .. }));
-            cluster.isolate(0);
-            cluster.advance(10);
-            assert_eq!(cluster.nodes[2].metadata().head, before);
+        let mut cluster = filled(3);
+        let [first, second] = [0, 2].map(|node| {
+            let preview = AdminRequest::Preview(vec![Edit::Weight(name(node), 2.0)], When::Now);
+            let AdminReply::Preview(preview) = cluster.admin_request(node, preview) else {
+                panic!("no preview")
+            };
+            AdminRequest::Commit { edits: preview.edits, digest: preview.digest, when: When::Now }
+        });
+        // Partition the network when only n0 knows that its change was chosen.
+        let before = cluster.nodes[0].metadata().head;
+        cluster.queue.push_back((0, Event::Admin { ticket: ClientTicket(1), request: first }));
+        cluster.run_until(|cluster| cluster.nodes[0].metadata().head != before);
+        cluster.queue.retain(|(_, event)| !matches!(event, Event::Message { .. }));
+        cluster.isolate(0);
+        cluster.advance(10);
+        assert_eq!(cluster.nodes[2].metadata().head, before);
 
-            let reply = cluster.admin_request(2, second);
-            assert_eq!(matches!(reply, AdminReply::Failed(_)), mutant.is_none(), "{reply:?}");
-            cluster.blocked_links.clear();
-            cluster.run_for(30_000);
-            assert_eq!(
-                cluster.nodes[2].metadata().head == cluster.nodes[0].metadata().head,
-                mutant.is_none()
-            );
-        }
+        let reply = cluster.admin_request(2, second);
+        assert!(matches!(reply, AdminReply::Failed(_)), "{reply:?}");
+        cluster.blocked_links.clear();
+        cluster.run_for(30_000);
+        assert_eq!(cluster.nodes[2].metadata().head, cluster.nodes[0].metadata().head);
     }
 
     /// CASSANDRA-2434.
     #[test]
     fn a_joiner_is_given_what_its_leaver_acknowledged_though_another_replica_missed_it() {
-        for mutant in [None, Some(Mutant::PassFromAnyReplica)] {
-            let mut cluster = filled(3);
-            let joiner = cluster.invite(0);
-            cluster.nodes.iter_mut().for_each(|node| node.node_services.config.mutant = mutant);
-            cluster.disks[2].retain(|key, _| storage_key::parse_object(key).is_none());
-            commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
-            until(&mut cluster, Some(Phase::Switch));
-            assert_eq!(stored(&cluster, joiner) == KEYS, mutant.is_none());
-        }
+        let mut cluster = filled(3);
+        let joiner = cluster.invite(0);
+        cluster.disks[2].retain(|key, _| storage_key::parse_object(key).is_none());
+        commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+        until(&mut cluster, Some(Phase::Switch));
+        assert_eq!(stored(&cluster, joiner), KEYS);
     }
 
     /// CASSANDRA-833, CASSANDRA-21200.
     #[test]
     fn a_joiner_that_hangs_costs_no_write_and_one_that_answers_in_copy_makes_up_for_no_replica() {
-        for mutant in [None, Some(Mutant::CopyCountsAsAck)] {
-            let (mut cluster, joiner) = strict_in_join();
-            cluster.crash(joiner, false);
-            cluster.wrote(0, Level::Quorum, "two of each set", Basis::Blind);
-            cluster.admin_request(0, AdminRequest::Control(ChangeControl::Pause));
-            cluster.boot(joiner);
-            cluster.run_for(3_000);
-            cluster.nodes[0].node_services.config.mutant = mutant;
-            cluster.blocked_links.extend([(0, 1), (0, 2)]);
-            let outcome = cluster.put(0, Level::Quorum, "one that is read", Basis::Blind);
-            assert_eq!(matches!(outcome, Outcome::Wrote(_)), mutant.is_some(), "{outcome:?}");
-        }
+        let (mut cluster, joiner) = strict_in_join();
+        cluster.crash(joiner, false);
+        cluster.wrote(0, Level::Quorum, "two of each set", Basis::Blind);
+        cluster.admin_request(0, AdminRequest::Control(ChangeControl::Pause));
+        cluster.boot(joiner);
+        cluster.run_for(3_000);
+        cluster.blocked_links.extend([(0, 1), (0, 2)]);
+        let outcome = cluster.put(0, Level::Quorum, "one that is read", Basis::Blind);
+        assert!(!matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
     }
 
     /// CASSANDRA-16418, scylladb#5045.
     #[test]
     fn a_former_holder_removes_nothing_that_only_it_has() {
-        for mutant in [None, Some(Mutant::DropBeforeProven)] {
-            let mut cluster = switching(mutant);
-            for node in [0, 2, 3] {
-                cluster.disks[node].retain(|key, _| storage_key::parse_object(key).is_none());
-            }
-            until(&mut cluster, None);
-            assert_eq!(stored(&cluster, 0), if mutant.is_none() { KEYS } else { 0 });
+        let mut cluster = switching();
+        for node in [0, 2, 3] {
+            cluster.disks[node].retain(|key, _| storage_key::parse_object(key).is_none());
         }
+        until(&mut cluster, None);
+        assert_eq!(stored(&cluster, 0), KEYS);
     }
 
     /// scylladb#20558, scylladb#24980.
     #[test]
     fn a_member_leaves_only_after_its_hints() {
-        for mutant in [None, Some(Mutant::HintDiesWithLeaver)] {
-            let mut cluster = Cluster::new(4);
-            cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
-            let (token, ring) =
-                (token(cluster.nodes[0].catalog().keyspaces["k"].id, &cluster.key), cluster.nodes[0].ring());
-            let (holder, leaver) =
-                (cluster.index(ring.primaries(token, 1)[0]), cluster.index(ring.fallbacks(token, 1)[0]));
-            cluster.nodes[leaver].node_services.config.mutant = mutant;
-            cluster.crash(holder, true);
-            cluster.isolate(leaver);
-            cluster.wrote(leaver, Level::One, "hinted", Basis::Blind);
-            cluster.run_for(1_000);
-            cluster.blocked_links.clear();
-            // The holder comes back, but cannot read the hinted key.
-            let key = storage_key::object(cluster.nodes[0].catalog().keyspaces["k"].id, &cluster.key);
-            cluster.disks[holder].insert(key.clone(), Record::default());
-            cluster.boot(holder);
-            cluster.run_for(5_000);
-            commit(&mut cluster, vec![Edit::Leave(name(leaver))]);
-            cluster.run_for(20_000);
-            assert_eq!(cluster.left.is_empty(), mutant.is_none());
-            cluster.disks[holder].remove(&key);
-            cluster.run_for(20_000);
-            assert_eq!(
-                (values(&cluster.get(holder, Level::One)).len(), &cluster.left[..]),
-                (usize::from(mutant.is_none()), &[leaver][..])
-            );
-        }
+        let mut cluster = Cluster::new(4);
+        cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+        let (token, ring) =
+            (token(cluster.nodes[0].catalog().keyspaces["k"].id, &cluster.key), cluster.nodes[0].ring());
+        let (holder, leaver) =
+            (cluster.index(ring.primaries(token, 1)[0]), cluster.index(ring.fallbacks(token, 1)[0]));
+        cluster.crash(holder, true);
+        cluster.isolate(leaver);
+        cluster.wrote(leaver, Level::One, "hinted", Basis::Blind);
+        cluster.run_for(1_000);
+        cluster.blocked_links.clear();
+        // The holder comes back, but cannot read the hinted key.
+        let key = storage_key::object(cluster.nodes[0].catalog().keyspaces["k"].id, &cluster.key);
+        cluster.disks[holder].insert(key.clone(), Record::default());
+        cluster.boot(holder);
+        cluster.run_for(5_000);
+        commit(&mut cluster, vec![Edit::Leave(name(leaver))]);
+        cluster.run_for(20_000);
+        assert!(cluster.left.is_empty());
+        cluster.disks[holder].remove(&key);
+        cluster.run_for(20_000);
+        assert_eq!((values(&cluster.get(holder, Level::One)).len(), &cluster.left[..]), (1, &[leaver][..]));
     }
 
     #[test]
     fn a_fallback_that_becomes_the_primary_does_not_claim_its_write_that_is_still_a_hint() {
-        for mutant in [None, Some(Mutant::DropKeepsActor)] {
-            let mut cluster = Cluster::new(2);
-            cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
-            let holder = cluster.get(0, Level::One).acks.replicas[0];
-            let (primary, other) = (cluster.index(holder), 1 - cluster.index(holder));
-            cluster.nodes[other].node_services.config.mutant = mutant;
-            cluster.crash(primary, true);
-            cluster.wrote(other, Level::One, "one", Basis::Blind);
-            // Delay the replay of the hint.
-            let (from, to) = storage_key::hints_all();
-            let hints: Vec<_> = cluster.disks[other].extract_if(from..to, |_, _| true).collect();
-            cluster.boot(primary);
-            cluster.run_for(10_000);
-            commit(&mut cluster, vec![Edit::Weight(name(primary), 0.0)]);
-            until(&mut cluster, None);
-            cluster.wrote(other, Level::One, "two", Basis::Blind);
-            cluster.disks[other].extend(hints);
-            cluster.boot(other);
-            cluster.run_for(60_000);
-            let is_kept = values(&cluster.get(other, Level::One)).contains(&"one".to_owned());
-            assert_eq!(is_kept, mutant.is_none());
-        }
+        let mut cluster = Cluster::new(2);
+        cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+        let holder = cluster.get(0, Level::One).acks.replicas[0];
+        let (primary, other) = (cluster.index(holder), 1 - cluster.index(holder));
+        cluster.crash(primary, true);
+        cluster.wrote(other, Level::One, "one", Basis::Blind);
+        // Delay the replay of the hint.
+        let (from, to) = storage_key::hints_all();
+        let hints: Vec<_> = cluster.disks[other].extract_if(from..to, |_, _| true).collect();
+        cluster.boot(primary);
+        cluster.run_for(10_000);
+        commit(&mut cluster, vec![Edit::Weight(name(primary), 0.0)]);
+        until(&mut cluster, None);
+        cluster.wrote(other, Level::One, "two", Basis::Blind);
+        cluster.disks[other].extend(hints);
+        cluster.boot(other);
+        cluster.run_for(60_000);
+        let is_kept = values(&cluster.get(other, Level::One)).contains(&"one".to_owned());
+        assert!(is_kept);
     }
 
     #[test]
     fn a_read_by_an_earlier_plan_is_not_answered() {
-        for mutant in [None, Some(Mutant::OldStampCounted)] {
-            let mut cluster = switching(mutant);
-            let (plan, keyspace) =
-                (PlanVersion(layout(&cluster).plan.0 - 1), cluster.nodes[0].catalog().keyspaces["k"].id);
-            let message = Message::Read {
-                plan,
-                op: OpId(1),
-                keyspace,
-                key: "0".into(),
-                unless: None,
-                as_fallback: false,
-                is_local: false,
-                is_durable: false,
-            };
-            let (event, mut effects) = (Event::Message { from: cluster.id(2), message }, Vec::new());
-            cluster.nodes[0].handle(cluster.now, event, &mut effects);
-            assert_eq!(
-                effects.iter().any(|effect| matches!(effect, Effect::Read { .. } | Effect::ReadHead { .. })),
-                mutant.is_some()
-            );
-        }
+        let mut cluster = switching();
+        let (plan, keyspace) =
+            (PlanVersion(layout(&cluster).plan.0 - 1), cluster.nodes[0].catalog().keyspaces["k"].id);
+        let message = Message::Read {
+            plan,
+            op: OpId(1),
+            keyspace,
+            key: "0".into(),
+            unless: None,
+            as_fallback: false,
+            is_local: false,
+            is_durable: false,
+        };
+        let (event, mut effects) = (Event::Message { from: cluster.id(2), message }, Vec::new());
+        cluster.nodes[0].handle(cluster.now, event, &mut effects);
+        assert!(
+            !effects.iter().any(|effect| matches!(effect, Effect::Read { .. } | Effect::ReadHead { .. }))
+        );
     }
 }
 

@@ -12,7 +12,6 @@
 
 use super::{Action, Task, Transfers};
 use crate::base::id::{KeyspaceId, Millis, OpId};
-use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, Slot, WriteRole};
 use crate::cluster::placement::Placement;
 use crate::model::chunk::{ChunkFailure, ChunkId, StagedChunk};
@@ -79,7 +78,7 @@ impl Transfers {
                 Err(refusal("the receiver has different keyspaces"))
             }
             () if self.unlogged.len() >= IMPORTS_MAX => Err(ChunkFailure::Busy),
-            () => validate_chunk(ctx, place, placed, &survey.slots),
+            () => validate_chunk(place, placed, &survey.slots),
         };
         match verdict {
             Ok(()) => {
@@ -170,8 +169,8 @@ impl Transfers {
             else {
                 continue;
             };
-            let verdict = match is_unloaded(id) || mutant!(ctx, ImportBeneathLoadedKey) {
-                true => validate_chunk(ctx, place, placed, &job.slots),
+            let verdict = match is_unloaded(id) {
+                true => validate_chunk(place, placed, &job.slots),
                 false if ctx.now < until => {
                     ctx.set_timer(ctx.now.after(POLL_MS), Timer::Import);
                     continue;
@@ -259,7 +258,6 @@ fn refusal(reason: &str) -> ChunkFailure {
 /// Checks that this node gains these slots in the change `placed`, and that its copies do not count for
 /// quorums yet.
 fn validate_chunk(
-    ctx: &StepContext,
     place: &Placement,
     placed: PlanVersion,
     slots: &[(KeyspaceId, Slot)],
@@ -276,6 +274,6 @@ fn validate_chunk(
     if !place.members.is_serving || placed > own || !place.metadata_service.is_placed_durably() {
         return Err(refusal("the receiver has not stored the change yet"));
     }
-    let is_wanted = (placed == own && slots.iter().all(gains)) || mutant!(ctx, ImportAfterAbort);
+    let is_wanted = placed == own && slots.iter().all(gains);
     is_wanted.then_some(()).ok_or_else(|| refusal("the receiver no longer needs these keys"))
 }

@@ -14,7 +14,7 @@ use super::routes::{Purpose, Routes, keyspaces_from, share_before};
 use super::unlogged::{SLOTS_AT_ONCE, Strays};
 use super::{Task, TransferView, Transfers};
 use crate::base::id::{Millis, NodeId, OpId};
-use crate::base::mutant::{MutantSource, mutant};
+use crate::base::mutant::mutant;
 use crate::base::ring::{Arcs, SECTORS, Slot};
 use crate::cluster::placement::Placement;
 use crate::model::layout::{Move, Phase};
@@ -136,13 +136,10 @@ impl Transfers {
         // writes.
         let may_prove = place.members.is_serving && place.metadata_service.is_plan_durable();
         if let Some(Move { phase: Phase::Join, arc, .. }) = moving {
-            self.has_passed |= mutant!(ctx, SwitchBeforePasses) || mutant!(ctx, PassBeforeJoin);
+            self.has_passed |= mutant!(ctx, SwitchBeforePasses);
             if !self.has_passed && may_prove && !place.members.is_rebuilding {
                 self.verification.take_if(|verification| verification.purpose() != Purpose::Pass);
-                self.begin_verification(
-                    ctx,
-                    Routes::new(Purpose::Pass, (*arc).into(), ctx.config.active_mutant()),
-                );
+                self.begin_verification(ctx, Routes::new(Purpose::Pass, (*arc).into()));
             }
         }
         self.poll_copy(ctx, place);
@@ -158,7 +155,7 @@ impl Transfers {
             && self.unlogged.is_empty()
             && is_quiet()
         {
-            self.begin_verification(ctx, Routes::new(Purpose::Sweep, strays, ctx.config.active_mutant()));
+            self.begin_verification(ctx, Routes::new(Purpose::Sweep, strays));
         }
     }
 

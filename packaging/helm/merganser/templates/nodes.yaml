@@ -100,6 +100,9 @@ spec:
             - { name: MERGANSER_CLUSTER__SECRET_FILE, value: /etc/merganser/certs/$(MERGANSER_NODE__NAME)/cluster.secret }
             {{- end }}
             - { name: MERGANSER_STORAGE__DIR, value: /var/lib/merganser/data }
+            {{- if not (dig "limits" "memory" "" (.Values.resources | default dict)) }}
+            - { name: MERGANSER_STORAGE__CACHE_MB, value: "128" }
+            {{- end }}
             {{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
             - { name: MERGANSER_LISTEN__CLIENT, value: "{{ $any }}:7401" }
             - { name: MERGANSER_LISTEN__PEER, value: "{{ $any }}:7501" }

@@ -70,7 +70,7 @@ impl<'a> Cases<'a> {
             content: Some(side.clone()),
             content_type: None,
         });
-        let base = Some(base).filter(|_| self.checker.world == World::ThreeWay);
+        let base = (self.checker.world == World::ThreeWay).then_some(base);
         let case =
             Case { key: self.checker.default_key.clone(), items: items.collect(), base, ..Case::default() };
         // An edit can remove the last separator, and the case would then be read in another format.

@@ -151,7 +151,7 @@ const char *items_parse(mg_bytes json, items *cart) {
     skip_space(&in);
     if (peek(&in) >= 0) return "not a cart: there is text after the object";
     *cart = sort(at, count, mg_alloc(count, sizeof(item)));
-    return NULL;
+    return nullptr;
 }
 
 const item *items_find(items cart, mg_bytes name) {
@@ -162,7 +162,7 @@ const item *items_find(items cart, mg_bytes name) {
         if (order < 0) low = middle + 1;
         if (order > 0) high = middle;
     }
-    return NULL;
+    return nullptr;
 }
 
 items items_join(items a, items b) { return merge_sorted(a, b, true, mg_alloc(a.count + b.count, sizeof(item))); }

@@ -17,10 +17,10 @@ typedef struct {
     size_t count;
 } items;
 
-// Reads a cart. Returns NULL, or why `json` is not a cart. Of two equal names, the last counts.
-const char *items_parse(mg_bytes json, items *cart);
+// Reads a cart. Returns nullptr, or why `json` is not a cart. Of two equal names, the last counts.
+[[nodiscard]] const char *items_parse(mg_bytes json, items *cart);
 
-// Returns the item with this name, or NULL.
+// Returns the item with this name, or nullptr.
 const item *items_find(items cart, mg_bytes name);
 
 // Returns the items of both carts, each with its larger quantity.

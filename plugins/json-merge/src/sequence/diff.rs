@@ -15,9 +15,7 @@ pub(super) type Pairs = Vec<(usize, usize)>;
 
 /// Returns a long common subsequence.
 pub(super) fn common(one: &[Token], other: &[Token], work: &mut Work) -> Result<Pairs, TooMuchWork> {
-    let prefix = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-    let ends = one[prefix..].iter().rev().zip(other[prefix..].iter().rev());
-    let suffix = ends.take_while(|(a, b)| a == b).count();
+    let (prefix, suffix) = equal_ends(one, other, Token::eq);
     let (end, other_end) = (one.len() - suffix, other.len() - suffix);
 
     let mut pairs: Pairs = (0..prefix).zip(0..prefix).collect();
@@ -33,6 +31,13 @@ pub(super) fn common(one: &[Token], other: &[Token], work: &mut Work) -> Result<
         return Ok(in_place.map(|at| (at, at)).collect());
     }
     Ok(pairs)
+}
+
+/// Returns the lengths of the common prefix, and of the common suffix of the rest.
+pub(super) fn equal_ends<T>(one: &[T], other: &[T], same: impl Fn(&T, &T) -> bool) -> (usize, usize) {
+    let prefix = one.iter().zip(other).take_while(|(a, b)| same(a, b)).count();
+    let ends = one[prefix..].iter().rev().zip(other[prefix..].iter().rev());
+    (prefix, ends.take_while(|(a, b)| same(a, b)).count())
 }
 
 fn myers(one: &[Token], other: &[Token], work: &mut Work) -> Result<Pairs, TooMuchWork> {

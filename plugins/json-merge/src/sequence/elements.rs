@@ -2,27 +2,73 @@
 
 use gix_imara_diff::{Interner, Token};
 
+use super::diff::Pairs;
 use crate::document::{Kind, Value};
-
-/// The members that can identify an object. The first one that it has is its *label*.
-const LABELS: [&[u8]; 3] = [b"id", b"key", b"name"];
+use crate::identifier;
 
 #[derive(Clone, Copy)]
 pub(super) struct Element<'a> {
     pub(super) value: Value<'a>,
     /// Equal for elements that differ only in spelling.
     pub(super) content: Token,
+    /// An object's id, or else its key, or else its name.
     pub(super) label: Option<Token>,
-    /// The label is the member `id`, or the field of a keyed list.
+    /// The label is an id, or the field of a keyed list.
     pub(super) has_id: bool,
     /// The label if no version has it twice, and otherwise the content.
     pub(super) identity: Token,
+}
+
+impl Element<'_> {
+    pub(super) fn is_identified(&self) -> bool {
+        self.label == Some(self.identity)
+    }
+
+    /// Returns whether this is a scalar or empty, as a free slot is.
+    pub(super) fn is_plain(&self) -> bool {
+        self.value.children().next().is_none()
+    }
+
+    /// Returns whether this may be another object than `old`, although it has the same identity.
+    pub(super) fn may_replace(&self, old: &Element<'_>) -> bool {
+        self.content != old.content && identifier::differ(old.value, self.value)
+    }
+}
+
+pub(super) fn identities(elements: &[Element<'_>]) -> impl Iterator<Item = Token> {
+    elements.iter().map(|element| element.identity)
+}
+
+/// An element of a merged array.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Outcome {
+    pub(super) identity: Token,
+    /// The sides replaced or removed an element differently. The rules decide that and report it, and here the
+    /// later side stands for both, unless it has nothing.
+    is_conflict: bool,
+}
+
+impl Outcome {
+    pub(super) fn plain(identity: Token) -> Outcome {
+        Outcome { identity, is_conflict: false }
+    }
+
+    /// Merges an element of the base with those of the sides.
+    pub(super) fn of(versions: [Option<&Element<'_>>; 3]) -> Option<Outcome> {
+        match versions.map(|version| version.map(|element| element.identity)) {
+            [old, earlier, later] if later == old => earlier.map(Outcome::plain),
+            [old, earlier, later] if earlier == old || earlier == later => later.map(Outcome::plain),
+            [_, earlier, later] => later.or(earlier).map(|identity| Outcome { identity, is_conflict: true }),
+        }
+    }
 }
 
 /// The elements of the base and of both sides.
 pub(super) struct Elements<'a> {
     pub(super) base: Vec<Element<'a>>,
     pub(super) sides: [Vec<Element<'a>>; 2],
+    /// Some version has two elements with one identity.
+    pub(super) has_repeats: bool,
     /// For each token, whether some version has it twice.
     is_repeated: Vec<bool>,
 }
@@ -57,13 +103,33 @@ impl<'a> Elements<'a> {
                 }
             }
         }
+        let mut has_repeats = false;
         for element in versions.iter_mut().flatten() {
+            has_repeats |= is_repeated[element.content.0 as usize];
             if let Some(label) = element.label.filter(|label| !is_repeated[label.0 as usize]) {
                 element.identity = label;
             }
         }
         let [base, sides @ ..] = versions;
-        Elements { base, sides, is_repeated }
+        Elements { base, sides, has_repeats, is_repeated }
+    }
+
+    /// Returns the number of tokens.
+    pub(super) fn tokens(&self) -> usize {
+        self.is_repeated.len()
+    }
+
+    pub(super) fn is_unique(&self, token: Token) -> bool {
+        !self.is_repeated[token.0 as usize]
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Element<'a>> {
+        self.base.iter().chain(self.sides.iter().flatten())
+    }
+
+    /// Returns the positions of the unique elements that a side has kept, which are followed when they move.
+    pub(super) fn followed(&self, side: usize) -> Pairs {
+        self.unique_pairs(identities(&self.base).enumerate(), identities(&self.sides[side]).enumerate())
     }
 
     /// Returns the positions in both lists of each token that no version has twice, in the order of `other`.
@@ -88,14 +154,9 @@ fn analyze<'a>(value: Value<'a>, field: Option<&str>, meanings: &mut Interner<Ve
     if value.kind() != Kind::Object {
         return element;
     }
-    // An `id` of null, as on a record that is not saved yet, identifies nothing.
-    let labels = value.children().filter(|member| member.kind() != Kind::Literal).filter_map(|member| {
-        let name = member.name();
-        Some((LABELS.iter().position(|label| **label == *name)?, member))
-    });
     let label = match field {
         Some(field) => value.member(field).map(|member| (0, member)),
-        None => labels.min_by_key(|(rank, _)| *rank),
+        None => identifier::label(value),
     };
     if let Some((rank, member)) = label {
         // The extra byte tells the label from an element with that value, and from other labels.

@@ -1,7 +1,10 @@
 //! Finds out which element of the base each element of a side is a version of.
 
+use std::ops::Range;
+
 use super::diff::{self, Pairs};
-use super::elements::{Element, Elements};
+use super::elements::{Element, Elements, identities};
+use super::readings::Readings;
 use super::work::{TooMuchWork, Work};
 use super::{is_positional, similarity};
 
@@ -40,10 +43,33 @@ impl Matching {
     }
 }
 
-/// Matches the base with each side.
-pub(super) fn with_base(elements: &Elements<'_>, work: &mut Work) -> Result<[Matching; 2], TooMuchWork> {
-    let [earlier, later] = &elements.sides;
-    let mut matchings = [identical(elements, earlier, work)?, identical(elements, later, work)?];
+/// Matches the base with each side. The readings are needed if elements repeat.
+pub(super) fn with_base(
+    elements: &Elements<'_>,
+    readings: Option<&Readings>,
+    work: &mut Work,
+) -> Result<[Matching; 2], TooMuchWork> {
+    let mut matchings = [0, 1].map(|side| {
+        let mut matching = Matching::new(elements.base.len(), elements.sides[side].len());
+        elements.followed(side).into_iter().for_each(|(from, to)| matching.link(from, to));
+        matching
+    });
+    for window in readings.iter().flat_map(|readings| &readings.windows) {
+        let chosen = window.chosen();
+        for (side, matching) in matchings.iter_mut().enumerate() {
+            let Some(chosen) = &chosen else {
+                link_equal(elements, side, [&window.base, &window.sides[side]], matching, work)?;
+                continue;
+            };
+            for &(from, to) in &chosen[side] {
+                let (old, new) = (&elements.base[from], &elements.sides[side][to]);
+                // What a container replaces is left to its similarity.
+                if old.identity == new.identity || !(old.value.is_container() || new.value.is_container()) {
+                    matching.link(from, to);
+                }
+            }
+        }
+    }
     let mut edits = [edited(elements, &matchings, 0, work)?, edited(elements, &matchings, 1, work)?];
     if edits.iter().any(|edits| !edits.is_empty()) {
         drop_common_additions(elements, &matchings, &mut edits);
@@ -90,31 +116,33 @@ fn drop_common_additions(elements: &Elements<'_>, matchings: &[Matching; 2], edi
     }
 }
 
-/// Matches the elements that are equal or have the same label. Only unique ones are followed when they move.
-fn identical(
+/// Matches the equal elements in a stretch of the base and of a side by a diff.
+fn link_equal(
     elements: &Elements<'_>,
-    side: &[Element<'_>],
+    side: usize,
+    [olds, news]: [&Range<usize>; 2],
+    matching: &mut Matching,
     work: &mut Work,
-) -> Result<Matching, TooMuchWork> {
-    let [old, new] =
-        [&elements.base[..], side].map(|list| list.iter().map(|it| it.identity).collect::<Vec<_>>());
-    let mut matching = Matching::new(old.len(), new.len());
-    for (from, to) in elements.unique_pairs(old.iter().copied().enumerate(), new.iter().copied().enumerate())
-    {
-        matching.link(from, to);
+) -> Result<(), TooMuchWork> {
+    let mut splits = Vec::new();
+    if olds.len() > UNSPLIT_MAX {
+        let inside = |to: usize| {
+            Some((matching.backward[to].filter(|from| olds.contains(from))? - olds.start, to - news.start))
+        };
+        splits = diff::ascending(news.clone().filter_map(inside).collect());
     }
-    if !matching.forward.contains(&None) {
-        return Ok(matching);
-    }
-    let splits = if old.len() > UNSPLIT_MAX { diff::ascending(matching.pairs()) } else { Vec::new() };
-    for [olds, news] in diff::gaps(&splits, matching.lengths()) {
-        if matching.forward[olds.clone()].contains(&None) && matching.backward[news.clone()].contains(&None) {
-            for (from, to) in diff::common(&old[olds.clone()], &new[news.clone()], work)? {
-                matching.link(olds.start + from, news.start + to);
+    for [old, new] in diff::gaps(&splits, (olds.len(), news.len())) {
+        let old = olds.start + old.start..olds.start + old.end;
+        let new = news.start + new.start..news.start + new.end;
+        if matching.forward[old.clone()].contains(&None) && matching.backward[new.clone()].contains(&None) {
+            let [one, other] = [&elements.base[old.clone()], &elements.sides[side][new.clone()]]
+                .map(|list| identities(list).collect::<Vec<_>>());
+            for (from, to) in diff::common(&one, &other, work)? {
+                matching.link(old.start + from, new.start + to);
             }
         }
     }
-    Ok(matching)
+    Ok(())
 }
 
 /// Pairs a side's remaining elements with those of the base that were between the same neighbors.
@@ -138,7 +166,7 @@ fn edited(
         let old: Vec<_> = olds.iter().map(|&at| elements.base[at]).collect();
         let new: Vec<_> = news.iter().map(|&at| elements.sides[side][at]).collect();
         // Elements with different labels are never versions of each other.
-        if old.iter().chain(&new).all(|element| element.label == Some(element.identity)) {
+        if old.iter().chain(&new).all(Element::is_identified) {
             continue;
         }
         let is_untouched = |at: usize| {

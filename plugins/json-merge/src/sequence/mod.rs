@@ -2,12 +2,18 @@
 //!
 //! Each side is matched with the base (`matching`), which also relates the sides to each other. The elements that
 //! both left in place are *anchors*. Between two anchors, the result has what either side put there.
+//!
+//! That is one reading of the versions. The result is a guess if others (`readings`, `slots`) give another.
 
 mod diff;
 mod elements;
+mod guesses;
 mod matching;
 mod moves;
+mod readings;
+mod scripts;
 mod similarity;
+mod slots;
 mod work;
 
 use gix_imara_diff::Token;
@@ -15,9 +21,11 @@ use gix_imara_diff::Token;
 use crate::document::{Kind, Value};
 use crate::rows::{Aligned, EARLIER, LATER, Mark, Order, Row, Versions};
 use diff::Pairs;
-use elements::{Element, Elements};
+use elements::{Element, Elements, Outcome};
 use matching::Matching;
 use moves::{Action, Places};
+use readings::Readings;
+use slots::Slots;
 pub(crate) use work::{TooMuchWork, Work};
 
 /// Returns whether the array may be a tuple, such as a point or a color, whose parts make sense only together:
@@ -54,47 +62,39 @@ fn is_positional(value: Value<'_>) -> bool {
     value.kind() == Kind::Number || matches!(value.text(), b"true" | b"false")
 }
 
-/// Returns the versions of every element, in the order of the result. `field` is that of a keyed list.
+/// What the rules say about an array.
+#[derive(Clone, Copy)]
+pub(crate) enum Layout<'a> {
+    /// It is a list, with the field of its elements if it is keyed.
+    List(Option<&'a str>),
+    /// It may as well be a row of slots. Objects are followed to other arrays only from a list.
+    Unknown { has_transfers: bool },
+}
+
+/// Returns the versions of every element, in the order of the result.
 #[inline(never)]
 pub(crate) fn align<'a>(
     versions: Versions<'a>,
-    field: Option<&str>,
+    layout: Layout<'_>,
     work: &mut Work,
 ) -> Result<Aligned<'a>, TooMuchWork> {
     let arrays = [versions.base, versions.earlier, versions.later];
     for array in arrays.into_iter().flatten() {
         work.read(array)?;
     }
-    let elements = Elements::of(arrays, field);
-    let with_base = matching::with_base(&elements, work)?;
-    let mut across = Matching::new(elements.sides[EARLIER].len(), elements.sides[LATER].len());
-    for kept in with_base[EARLIER].forward.iter().zip(&with_base[LATER].forward) {
-        if let (&Some(earlier), &Some(later)) = kept {
-            across.link(earlier, later);
-        }
+    let elements = &Elements::of(arrays, if let Layout::List(field) = layout { field } else { None });
+    if let Layout::Unknown { has_transfers } = layout
+        && let Some(slots) = Slots::of(elements)
+    {
+        return slots.align(has_transfers, work);
     }
-
-    let (places, anchors) = (Places::of_sides(&with_base), across.pairs());
-    let mut sequence = Sequence { elements, with_base, across, places, anchors, later_decides: false };
-    let has_moves = sequence.places.iter().any(|places| places.has_moves);
-    let is_contested = has_moves && sequence.release_moved();
-    sequence.match_additions(work)?;
-    let has_namesakes = !sequence.added_by_both(|element| element.identity).is_empty();
-    let slots = sequence.slots();
-    let order = if !has_moves {
-        Order::Unchanged
-    } else if is_contested || sequence.undoes_a_swap(&slots) {
-        Order::Competing
-    } else if sequence.may_overlap() {
-        Order::Coinciding
-    } else {
-        Order::Independent
-    };
-    Ok(Aligned { rows: sequence.rows(&slots), order, has_namesakes })
+    Ok(Sequence::of(elements, work)?.aligned(work).0)
 }
 
-struct Sequence<'a> {
-    elements: Elements<'a>,
+struct Sequence<'a, 'b> {
+    elements: &'b Elements<'a>,
+    /// Present if elements repeat.
+    readings: Option<Readings>,
     with_base: [Matching; 2],
     /// Relates the earlier side to the later one.
     across: Matching,
@@ -103,9 +103,81 @@ struct Sequence<'a> {
     anchors: Pairs,
     /// The whole array has the later side's order.
     later_decides: bool,
+    /// The sides moved an element to different places.
+    is_contested: bool,
 }
 
-impl<'a> Sequence<'a> {
+impl<'a, 'b> Sequence<'a, 'b> {
+    fn of(elements: &'b Elements<'a>, work: &mut Work) -> Result<Sequence<'a, 'b>, TooMuchWork> {
+        let readings = elements.has_repeats.then(|| Readings::find(elements, work));
+        let with_base = matching::with_base(elements, readings.as_ref(), work)?;
+        let mut across = Matching::new(elements.sides[EARLIER].len(), elements.sides[LATER].len());
+        for kept in with_base[EARLIER].forward.iter().zip(&with_base[LATER].forward) {
+            if let (&Some(earlier), &Some(later)) = kept {
+                across.link(earlier, later);
+            }
+        }
+        let (places, anchors) = (Places::of_sides(&with_base), across.pairs());
+        let mut sequence = Sequence {
+            elements,
+            readings,
+            with_base,
+            across,
+            places,
+            anchors,
+            later_decides: false,
+            is_contested: false,
+        };
+        sequence.is_contested = sequence.has_moves() && sequence.release_moved();
+        sequence.match_additions(work)?;
+        Ok(sequence)
+    }
+
+    /// Returns the rows, and the elements that they give.
+    fn aligned(&self, work: &mut Work) -> (Aligned<'a>, Vec<Outcome>) {
+        let positions = self.order();
+        let order = if !self.has_moves() {
+            Order::Unchanged
+        } else if self.is_contested || self.undoes_a_swap(&positions) {
+            Order::Competing
+        } else if self.may_overlap() {
+            Order::Coinciding
+        } else {
+            Order::Independent
+        };
+        let result: Vec<_> =
+            positions.iter().filter_map(|&(side, at)| Outcome::of(self.versions(side, at))).collect();
+        let is_guessed = !self.is_certain(&result, work) || self.may_have_relabeled();
+        let has_namesakes = !self.added_by_both(|element| element.identity).is_empty();
+        (Aligned { rows: self.rows(&positions), order, has_namesakes, is_guessed }, result)
+    }
+
+    fn has_moves(&self) -> bool {
+        self.places.iter().any(|places| places.has_moves)
+    }
+
+    /// Returns how many insertions, removals and replacements a side made. A move counts as two.
+    fn edits(&self, side: usize) -> usize {
+        let Elements { base, sides, .. } = self.elements;
+        let staying = self.with_base[side].pairs().into_iter().filter(|&(_, to)| self.places[side].stays(to));
+        let saved =
+            staying.map(|(from, to)| 1 + usize::from(base[from].identity == sides[side][to].identity));
+        base.len() + sides[side].len() - saved.sum::<usize>()
+    }
+
+    fn is_removed_by_both(&self, from: usize) -> bool {
+        self.with_base.iter().all(|side| side.forward[from].is_none())
+    }
+
+    /// Returns the base's and both sides' versions of a side's element.
+    fn versions(&self, side: usize, at: usize) -> [Option<&Element<'a>>; 3] {
+        let Elements { base, sides, .. } = self.elements;
+        let old = self.with_base[side].backward[at].map(|from| &base[from]);
+        let (own, other) =
+            (Some(&sides[side][at]), self.counterpart(side, at).map(|at| &sides[1 - side][at]));
+        if side == EARLIER { [old, own, other] } else { [old, other, own] }
+    }
+
     /// Takes the moved elements out of the anchors. Returns whether the sides moved one to different places.
     fn release_moved(&mut self) -> bool {
         if self.anchors.is_sorted() {
@@ -138,9 +210,9 @@ impl<'a> Sequence<'a> {
     }
 
     /// Returns whether two elements that a side swapped have their old order in the result.
-    fn undoes_a_swap(&self, slots: &[(usize, usize)]) -> bool {
+    fn undoes_a_swap(&self, order: &[(usize, usize)]) -> bool {
         let mut positions = vec![None; self.elements.base.len()];
-        for (position, &(side, at)) in slots.iter().enumerate() {
+        for (position, &(side, at)) in order.iter().enumerate() {
             if let Some(from) = self.counterpart(side, at).and(self.with_base[side].backward[at]) {
                 positions[from] = Some(position);
             }
@@ -210,32 +282,31 @@ impl<'a> Sequence<'a> {
     }
 
     /// Returns the side and the position of each element, in the order of the result.
-    fn slots(&self) -> Vec<(usize, usize)> {
+    fn order(&self) -> Vec<(usize, usize)> {
         let lengths = self.across.lengths();
-        let mut slots = Vec::with_capacity(lengths.0 + lengths.1 - self.anchors.len());
+        let mut order = Vec::with_capacity(lengths.0 + lengths.1 - self.anchors.len());
         for gap in diff::gaps(&self.anchors, lengths) {
             if gap.iter().any(|range| !range.is_empty()) {
-                let start = slots.len();
+                let start = order.len();
                 for side in [EARLIER, LATER] {
-                    slots.extend(
+                    order.extend(
                         gap[side].clone().filter(|&at| self.positions(side, at)).map(|at| (side, at)),
                     );
                 }
-                slots[start..].sort_unstable_by_key(|&(side, at)| (self.places[side].of[at], side, at));
+                order[start..].sort_unstable_by_key(|&(side, at)| (self.places[side].of[at], side, at));
             }
             if gap[LATER].end < lengths.1 {
-                slots.push((LATER, gap[LATER].end));
+                order.push((LATER, gap[LATER].end));
             }
         }
-        slots
+        order
     }
 
-    fn rows(&self, slots: &[(usize, usize)]) -> Vec<Row<'a>> {
-        let mut rows: Vec<_> = slots.iter().map(|&(side, at)| self.row(side, at)).collect();
+    fn rows(&self, order: &[(usize, usize)]) -> Vec<Row<'a>> {
+        let mut rows: Vec<_> = order.iter().map(|&(side, at)| self.row(side, at)).collect();
         for (at, element) in self.elements.base.iter().enumerate() {
             // The first element that both sides removed stands for the others, unless those may be elsewhere now.
-            let is_removed = self.with_base.iter().all(|side| side.forward[at].is_none());
-            if is_removed && (rows.len() == slots.len() || element.value.is_container()) {
+            if self.is_removed_by_both(at) && (rows.len() == order.len() || element.value.is_container()) {
                 rows.push(Versions { base: Some(element.value), earlier: None, later: None }.into());
             }
         }
@@ -259,18 +330,7 @@ impl<'a> Sequence<'a> {
             (None, Some(_)) if self.anchors.binary_search_by_key(&at, |it| it.1).is_err() => Mark::AddedApart,
             _ => Mark::None,
         };
-        let (own, other) = (Some(own.value), other.map(|other| other.value));
-        let (earlier, later) = if side == EARLIER { (own, other) } else { (other, own) };
-        let base = from.map(|from| self.elements.base[from].value);
+        let [base, earlier, later] = self.versions(side, at).map(|version| version.map(|it| it.value));
         Row { versions: Versions { base, earlier, later }, mark }
-    }
-
-    /// Returns whether `own` may be a replacement of the base's element, and gets the other side's edit or move.
-    fn is_guessed(&self, from: usize, own: &Element<'_>, other: &Element<'_>, other_side: usize) -> bool {
-        let old = &self.elements.base[from];
-        let is_mixed = own.value.is_container() && other.content != old.content;
-        own.identity != old.identity
-            && (is_mixed || self.places[other_side].actions[from] == Action::Moved)
-            && !similarity::is_same_list(old.value, own.value)
     }
 }

@@ -6,6 +6,7 @@ use super::diff::Pairs;
 use super::elements::Element;
 use super::work::{TooMuchWork, Work};
 use crate::document::{Kind, Value};
+use crate::identifier;
 
 /// Shares are counted in thousandths. Two containers are similar if they have half of their parts in common.
 const WHOLE: usize = 1000;
@@ -28,7 +29,7 @@ pub(super) fn edited(
     // are paired only if that cannot mix their members with a change of the other side.
     for (at, (old, new)) in old.iter().zip(new).enumerate() {
         let has_object = old.value.kind() == Kind::Object || new.value.kind() == Kind::Object;
-        if !has_object || (is_untouched(at) && new.label != Some(new.identity)) {
+        if !has_object || (is_untouched(at) && !new.is_identified()) {
             candidates.push((at, at));
         }
     }
@@ -45,9 +46,10 @@ pub(super) fn edited(
 /// Returns whether two containers differ only in the objects with ids that they list, as a column does after a
 /// change to its cards. If both list some, they must have one in common.
 pub(super) fn is_same_list(old: Value<'_>, new: Value<'_>) -> bool {
-    let ids = [old, new].map(|list| hashes(list.descendants().filter_map(|value| value.id("id"))));
+    let ids =
+        [old, new].map(|list| hashes(list.descendants().filter_map(|value| identifier::scalar(value, None))));
     let is_related = ids[0].is_empty() != ids[1].is_empty() || share(&ids[0], &ids[1]) > 0;
-    let rest = |list: Value<'_>| list.meaning_without(&|element| element.id("id").is_some());
+    let rest = |list: Value<'_>| list.meaning_without(&|element| identifier::scalar(element, None).is_some());
     is_related && rest(old) == rest(new)
 }
 

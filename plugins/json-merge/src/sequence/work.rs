@@ -13,14 +13,19 @@ const PER_BYTE: u64 = 20_000;
 const MAX: u64 = 4_000_000_000;
 
 /// What all arrays of a merge may still cost, in estimated units of fuel.
-pub(crate) struct Work(u64);
+pub(crate) struct Work {
+    matching: u64,
+    /// Weighing readings has an allowance of its own, because a merge can do without it.
+    readings: u64,
+}
 
 /// A step would exceed the allowance.
 pub(crate) struct TooMuchWork;
 
 impl Work {
     pub(crate) fn for_input(bytes: usize) -> Work {
-        Work(MAX.min(BASE + PER_BYTE * bytes as u64))
+        let matching = MAX.min(BASE + PER_BYTE * bytes as u64);
+        Work { matching, readings: matching / 8 }
     }
 
     /// Takes the cost of reading a value from the allowance. Nested arrays pay it at each level.
@@ -31,7 +36,15 @@ impl Work {
 
     /// Takes the cost of `count` steps from the allowance, or nothing if it does not suffice.
     pub(super) fn spend(&mut self, count: usize, cost: usize) -> Result<(), TooMuchWork> {
-        self.0 = self.0.checked_sub(count as u64 * cost as u64).ok_or(TooMuchWork)?;
-        Ok(())
+        take(&mut self.matching, count, cost)
     }
+
+    pub(super) fn spend_on_readings(&mut self, count: usize, cost: usize) -> Result<(), TooMuchWork> {
+        take(&mut self.readings, count, cost)
+    }
+}
+
+fn take(allowance: &mut u64, count: usize, cost: usize) -> Result<(), TooMuchWork> {
+    *allowance = allowance.checked_sub(count as u64 * cost as u64).ok_or(TooMuchWork)?;
+    Ok(())
 }

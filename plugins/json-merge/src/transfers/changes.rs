@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::document::Value;
+use crate::identifier;
 use crate::rows::same_text;
 
 /// For each side, its containers with their versions in the base. None is inside another.
@@ -22,7 +23,7 @@ impl<'a> Changes<'a> {
     }
 
     /// Returns whether both sides added an object with the same value in one of these fields.
-    pub(crate) fn add_same_id(&self, fields: &[&str]) -> bool {
+    pub(crate) fn add_same_id(&self, fields: &[Option<&str>]) -> bool {
         if self.0.iter().any(Vec::is_empty) {
             return false;
         }
@@ -55,13 +56,13 @@ impl<'a> Changes<'a> {
 }
 
 /// Returns the ids in two versions of a container, without most of those that both have.
-fn changed_ids<'a>(old: Option<Value<'a>>, new: Value<'a>, fields: &[&str]) -> [Vec<Value<'a>>; 2] {
+fn changed_ids<'a>(old: Option<Value<'a>>, new: Value<'a>, fields: &[Option<&str>]) -> [Vec<Value<'a>>; 2] {
     let mut ids = [Vec::new(), Vec::new()];
     let mut level = [Vec::from_iter(old), vec![new]];
     while level.iter().any(|values| !values.is_empty()) {
         for (values, ids) in level.iter_mut().zip(&mut ids) {
             for value in std::mem::take(values) {
-                ids.extend(fields.iter().filter_map(|field| value.id(field)));
+                ids.extend(fields.iter().filter_map(|&field| identifier::scalar(value, field)));
                 values.extend(value.children().filter(|child| child.is_container()));
             }
         }

@@ -9,7 +9,7 @@ use super::{Changes, Transfer};
 use crate::document::{Kind, Value};
 use crate::items::{self, Identity};
 use crate::rows::{EARLIER, LATER, Versions, same_text};
-use crate::sequence::{self, TooMuchWork, Work};
+use crate::sequence::{self, Layout, TooMuchWork, Work};
 
 pub(super) fn transfers<'a>(
     index: &Index<'a>,
@@ -131,7 +131,7 @@ impl<'a> Walk<'a> {
             } else if self.pair_by_id(old, new, &mut pending) {
                 continue;
             } else {
-                Some(sequence::align(versions, None, work)?)
+                Some(sequence::align(versions, Layout::List(None), work)?)
             };
             for row in aligned.into_iter().flat_map(|aligned| aligned.rows) {
                 if let Some((old, new)) = row.versions.base.zip(row.versions.later)

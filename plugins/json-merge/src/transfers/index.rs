@@ -6,6 +6,7 @@ use gix_imara_diff::Interner;
 
 use super::resemblance::{have_same_shape, may_be_reference};
 use crate::document::{Kind, Value};
+use crate::identifier;
 use crate::rules::{Arrays, Removals, Scope};
 
 /// An element with an id, in one version of the document.
@@ -163,9 +164,9 @@ impl<'a> Collector<'a> {
             match scope.arrays {
                 // These rules never look inside an element.
                 Arrays::Value | Arrays::Set => return,
-                Arrays::ByKey(field) => self.add_elements(container, field, scope, has_new_owner),
+                Arrays::ByKey(field) => self.add_elements(container, Some(field), scope, has_new_owner),
                 Arrays::Inferred | Arrays::Sequence => {
-                    self.add_elements(container, "id", scope, has_new_owner)
+                    self.add_elements(container, None, scope, has_new_owner)
                 }
             }
         }
@@ -181,14 +182,18 @@ impl<'a> Collector<'a> {
 
     /// Not inlined, so that the recursion above takes little stack.
     #[inline(never)]
-    fn add_elements(&mut self, array: Value<'a>, field: &str, scope: &Scope<'_>, has_new_owner: bool) {
+    fn add_elements(
+        &mut self,
+        array: Value<'a>,
+        field: Option<&str>,
+        scope: &Scope<'_>,
+        has_new_owner: bool,
+    ) {
         let (version, depth, removals) = (self.version, scope.depth, scope.below(None).removals);
         let array_name_token = self.tokens.intern(array.name()).0;
         for value in array.children() {
-            if let Some(id) = value.id(field) {
-                let mut meaning = id.meaning();
-                meaning.extend(field.as_bytes());
-                let id_token = self.tokens.intern(meaning.into()).0;
+            if let Some(id) = identifier::scalar(value, field) {
+                let id_token = self.tokens.intern(id.named_meaning().into()).0;
                 self.entries.push(Entry {
                     value,
                     id,

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use super::index::{Entry, Index};
 use crate::document::{Kind, Value};
+use crate::identifier;
 
 /// An id of this length, such as a UUID, is not given to two objects by chance.
 const GLOBAL_ID_BYTES: usize = 16;
@@ -66,7 +67,8 @@ pub(super) fn may_be_reference(one: &Entry<'_>, other: &Entry<'_>) -> bool {
 }
 
 fn id_text<'a>(entry: &Entry<'a>) -> Cow<'a, [u8]> {
-    entry.id.string().unwrap_or(entry.id.text().into())
+    let id = identifier::unwrapped(entry.id);
+    id.string().unwrap_or(id.text().into())
 }
 
 fn is_bare(entry: &Entry<'_>) -> bool {

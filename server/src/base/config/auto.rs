@@ -1,6 +1,6 @@
 //! The value `auto`, with which a setting follows the machine and the process's control group.
 //!
-//! It is not the default, because a node cannot know what else needs the machine's memory.
+//! It is the default. A node cannot know what else needs the memory, so several on one machine need numbers or limits.
 
 use super::Storage;
 use crate::base::memory;
@@ -15,10 +15,12 @@ pub(super) const CACHE_MB_MAX: u64 = 1 << 20;
 const READ_THREADS_PER_CPU: u64 = 4;
 const READ_THREADS_MAX: u64 = 64;
 
-/// Returns the keys that are set to `auto`, each with its value on this machine.
+/// Returns the keys that are absent or set to `auto`, each with its value on this machine.
 pub(super) fn resolve(given: &::config::Config) -> Vec<(&'static str, u64)> {
-    let is_auto =
-        |key: &str| given.get_string(key).is_ok_and(|text| text.trim().eq_ignore_ascii_case("auto"));
+    let is_auto = |key: &str| match given.get_string(key) {
+        Ok(text) => text.trim().eq_ignore_ascii_case("auto"),
+        Err(error) => matches!(error, ::config::ConfigError::NotFound(_)),
+    };
     let mut values = Vec::new();
     if is_auto("storage.cache_mb") {
         values.push(("storage.cache_mb", cache_mb(memory::available_mb())));
@@ -53,18 +55,19 @@ mod tests {
     }
 
     #[test]
-    fn auto_applies_only_where_it_is_set() {
+    fn auto_applies_unless_a_number_is_set() {
         let load = |lines: &str, flag: Option<&str>| {
             let flags = Vec::from_iter(flag.map(|value| ("storage.cache_mb".to_owned(), value.to_owned())));
             let config = read(Some(&format!("[storage]\n{lines}")), Default::default(), &flags);
             config.map(|config| (config.storage.cache_mb, config.storage.read_threads))
         };
         let here = cache_mb(memory::available_mb());
-        assert_eq!(load("dir = 'data'", None), Ok((128, 2)));
-        assert_eq!(load("cache_mb = 'auto'", None), Ok((here, 2)));
-        assert_eq!(load("cache_mb = 'auto'", Some("7")), Ok((7, 2)));
-        assert_eq!(load("cache_mb = 7", Some("Auto")), Ok((here, 2)));
-        assert!(matches!(load("read_threads = 'auto'", None), Ok((128, 4..=64))));
+        let threads = read_threads(std::thread::available_parallelism().unwrap().get() as u64) as u32;
+        assert_eq!(load("dir = 'data'", None), Ok((here, threads)));
+        assert_eq!(load("cache_mb = 'auto'", Some("7")), Ok((7, threads)));
+        assert_eq!(load("cache_mb = 7", Some("Auto")), Ok((here, threads)));
+        assert_eq!(load("read_threads = 2", None), Ok((here, 2)));
+        assert!(load("cache_mb = [1]", None).is_err());
         assert!(load("cache_mb = 'large'", None).is_err());
         assert!(load("memtable_mb = 'auto'", None).is_err());
     }

@@ -104,12 +104,6 @@ impl Config {
         let mut ids: BTreeMap<NodeId, &str> = BTreeMap::new();
         for member in members {
             check_member(member)?;
-            if member.datacenter() != Datacenter::DEFAULT && self.protocol() < Protocol::V7 {
-                let (protocol, Member { name, datacenter, .. }) = (self.protocol(), member);
-                let problem = format!("is {protocol}, but {name:?} is in the datacenter {datacenter}");
-                let fix = format!("remove it, because datacenters need protocol {}", Protocol::V7);
-                return invalid("node.protocol_max", problem, fix);
-            }
             if let Some(other) = ids.insert(NodeId::from_name(&member.name), &member.name) {
                 let problem = format!("has {other:?} and {:?}, which share an id", member.name);
                 return invalid("cluster.members", problem, "rename one of them");

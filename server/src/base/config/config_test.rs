@@ -73,7 +73,7 @@ fn each_error_names_its_key_and_the_fix() {
     check(
         "name = \"a\"\n",
         "name = \"a\"\nprotocol_max = 2\n",
-        &["`node.protocol_max` is 2", "supports 3 to"],
+        &["`node.protocol_max` is 2", "supports 10 to"],
     );
     check("name = \"a\"\n", "name = \"c\"\n", &["`cluster.members` has no entry named \"c\""]);
     check("name = \"a\"\n", "", &["`node.name` is not set"]);
@@ -101,16 +101,9 @@ fn each_error_names_its_key_and_the_fix() {
 }
 
 #[test]
-fn only_the_default_datacenter_works_with_earlier_protocols() {
-    let with = |datacenter: &str, protocol| {
-        let text = GOOD.replace("weight = 2", &format!("datacenter = {datacenter:?}"));
-        load(&text, &[], &[("node.protocol_max", protocol)])
-    };
-    assert!(with("default", "6").is_ok());
-    let members = with("eu", "7").unwrap().core_members();
+fn a_member_without_a_datacenter_is_in_the_default_one() {
+    let members = load(&GOOD.replace("weight = 2", "datacenter = \"eu\""), &[], &[]).unwrap().core_members();
     assert_eq!([0, 1].map(|at| members[at].ring.datacenter.as_str()), ["default", "eu"]);
-    let error = with("eu", "6").unwrap_err().to_string();
-    assert!(error.starts_with("`node.protocol_max` is 6") && error.contains("need protocol 7"), "{error}");
 }
 
 /// Otherwise a node started from another working directory would begin with an empty disk.

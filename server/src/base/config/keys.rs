@@ -50,7 +50,7 @@ pub const KEYS: &[Key] = &[
     key(
         "node.protocol_max",
         "the newest",
-        "Newest protocol version that this node may use. Set it to an earlier release's version to \
+        "Newest protocol version that this node may use. Set it to the previous release's version to \
          try out an upgrade.",
     ),
     key("cluster.name", "—", "Name of the cluster. Connections from nodes of other clusters are refused."),
@@ -153,7 +153,7 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "storage.cache_mb",
-        "128",
+        "`auto`",
         "Size of the cache for blocks, values, indexes and filters, in MiB. `auto` takes a quarter of the memory \
          beyond 1 GiB that the machine and the control group allow, and at least 128.",
     ),
@@ -178,7 +178,7 @@ pub const KEYS: &[Key] = &[
     key("storage.compaction_threads", "1", "Maximum number of concurrent compactions."),
     key(
         "storage.read_threads",
-        "2",
+        "`auto`",
         "Maximum number of concurrent reads that block on the disk. `auto` takes four for each CPU that \
          the process may use, and at most 64.",
     ),
@@ -381,10 +381,6 @@ pub const KEYS: &[Key] = &[
          spans.",
     ),
 ];
-
-/// Keys of earlier releases that are accepted, with a warning, and have no effect.
-pub(crate) const DEPRECATED_KEYS: &[Key] =
-    &[key("limits.module_mb", "none", "A plugin may have at most 8 MiB.")];
 
 /// Keys of an entry of `cluster.members`.
 pub(crate) const MEMBER_KEYS: &[Key] = &[

@@ -3,10 +3,10 @@
 //! Unknown keys are rejected, with the most similar known key, before types are checked. Environment
 //! variables without `__` belong to other programs and are ignored.
 
-use super::keys::{DEPRECATED_KEYS, KEYS, Key, MEMBER_KEYS, nearest};
+use super::keys::{KEYS, Key, MEMBER_KEYS, nearest};
 use super::{Config, ConfigError, Origin, Origins, auto, read_secret};
+use crate::base::text::SMALL_FILE_BYTES_MAX;
 use ::config::{Environment, File, FileFormat, Value, ValueKind};
-use merganser_text::SMALL_FILE_BYTES_MAX;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ impl Config {
     ) -> Result<Config, ConfigError> {
         let text = match file {
             Some(path) => Some(
-                merganser_text::read(path, SMALL_FILE_BYTES_MAX)
+                crate::base::text::read(path, SMALL_FILE_BYTES_MAX)
                     .map_err(|error| ConfigError::Unreadable(format!("{}: {error}", path.display())))?,
             ),
             None => None,
@@ -180,11 +180,11 @@ fn origins(
         };
         Some((key.name.to_owned(), origin))
     };
-    Ok(Origins(KEYS.iter().chain(DEPRECATED_KEYS).filter_map(origin).collect()))
+    Ok(Origins(KEYS.iter().filter_map(origin).collect()))
 }
 
 fn known(key: &str) -> Result<(), ConfigError> {
-    if KEYS.iter().chain(DEPRECATED_KEYS).any(|known| known.name == key) {
+    if KEYS.iter().any(|known| known.name == key) {
         return Ok(());
     }
     let nearest = nearest(key, KEYS.iter().map(|key| key.name)).map(str::to_owned);

@@ -248,6 +248,7 @@ pub struct Storage {
     pub read_threads: u32,
 }
 
+/// Loading replaces `cache_mb` and `read_threads` with values that follow the machine, unless they are given.
 impl Default for Storage {
     fn default() -> Storage {
         Storage {

@@ -1,11 +1,10 @@
 //! Reads the file that holds the cluster's secret.
 //!
-//! A file that is a valid secret as it stands is taken literally, with its byte order mark and its spaces, because released nodes
-//! derive their keys from exactly those bytes. Any other file goes through the common text reader and loses its blank lines. The
-//! handshake accepts a secret both with and without the mark. See `docs/decisions/transport.md`.
+//! The secret is the text as it is written, with its spaces and a UTF-8 byte order mark, because the keys of saved
+//! contexts are derived from exactly those bytes. See `docs/decisions/transport.md`.
 
 use super::{ConfigError, Secret};
-use merganser_text::MARK;
+use crate::base::text::{self, MARK};
 use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 4096;
@@ -17,11 +16,15 @@ pub(crate) fn read_secret(path: &Path) -> Result<Secret, ConfigError> {
         problem: format!("names {}{problem}", path.display()),
         fix,
     };
-    let secret = merganser_text::read_bytes(path, FILE_BYTES_MAX).and_then(|bytes| Ok(parse(&bytes)?));
-    let secret = secret.map_err(|error| {
+    let written = text::read_bytes(path, FILE_BYTES_MAX).and_then(|bytes| text::as_written(&bytes));
+    let written = written.map_err(|error| {
         invalid(format!(": {error}"), format!("name a text file of 16 to {FILE_BYTES_MAX} bytes"))
     })?;
+    let secret = parse(&written);
     match secret.check() {
+        Err(_) if written.contains('\0') => {
+            Err(invalid(format!(": {}", text::HAS_NUL), "leave the secret itself unchanged".into()))
+        }
         Err(ConfigError::Invalid { problem, fix, .. }) => {
             Err(invalid(format!(", whose secret {problem}"), fix))
         }
@@ -29,13 +32,12 @@ pub(crate) fn read_secret(path: &Path) -> Result<Secret, ConfigError> {
     }
 }
 
-fn parse(bytes: &[u8]) -> Result<Secret, merganser_text::NotText> {
-    let literal = std::str::from_utf8(bytes).map(|text| Secret(text.trim_end_matches(['\r', '\n']).into()));
-    if let Some(secret) = literal.ok().filter(|secret| secret.check().is_ok()) {
-        return Ok(secret);
-    }
-    let text = merganser_text::decode(bytes)?;
-    Ok(Secret(text.lines().filter(|line| !line.trim().is_empty()).collect::<Vec<_>>().join("\n")))
+/// Drops blank lines. A file that has some before its last line end loses its mark with them.
+fn parse(written: &str) -> Secret {
+    let written = written.trim_end_matches(['\r', '\n']);
+    let bare = written.lines().map(|line| line.trim_start_matches(MARK));
+    let filled = Vec::from_iter(bare.filter(|line| !line.trim().is_empty()));
+    Secret(if filled.len() == written.lines().count() { written.into() } else { filled.join("\n") })
 }
 
 impl Secret {
@@ -71,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_released_nodes_accept_gives_the_same_bytes() {
+    fn a_mark_and_spaces_are_part_of_the_secret() {
         for line in
             [NEW.to_owned(), format!("{MARK}{NEW}"), format!(" {NEW} "), format!("{MARK}thirteen char")]
         {
@@ -84,7 +86,7 @@ mod tests {
 
     #[test]
     fn blank_lines_and_utf16_do_not_change_the_secret() {
-        assert_eq!(read(format!("{NEW}\n   \n")).unwrap(), [NEW]);
+        assert_eq!(read(format!("{MARK}{NEW}\n   \n")).unwrap(), [NEW]);
         assert_eq!(read(format!("{MARK}\r\n{NEW}\r\n\r\n{OLD}")).unwrap(), [NEW, OLD]);
         let utf16: Vec<u8> = format!("{MARK}{NEW}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(read(utf16).unwrap(), [NEW]);
@@ -92,8 +94,9 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_key_of_the_file_and_the_cause() {
-        let rows: [(&[u8], &str); 4] = [
+        let rows: [(&[u8], &str); 5] = [
             (b"short\n", "whose secret has 5 bytes"),
+            (b"0\x001\x002\x003\x004\x005\x006\x007\x008\x00\n\x00", "UTF-16 without a byte order mark"),
             (b"\n \n", "whose secret has 0 bytes"),
             (b"0123456789abcdef\xe9", "line 1: byte 0xE9 is not UTF-8"),
             (&[b'x'; 4097], "larger than 4096 bytes"),

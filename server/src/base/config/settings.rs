@@ -136,7 +136,7 @@ fn text(value: &Value, default: &str) -> String {
 
 /// Serializes a secret as its length.
 pub(super) fn hidden<S: Serializer>(secret: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    format!("<{} bytes>", secret.trim_start_matches(merganser_text::MARK).len()).serialize(serializer)
+    format!("<{} bytes>", secret.trim_start_matches(crate::base::text::MARK).len()).serialize(serializer)
 }
 
 /// Shows a path even if it is not UTF-8.

@@ -91,15 +91,3 @@ fn a_path_that_is_not_utf8_does_not_hide_the_settings() {
     assert_eq!(shown(&config, "node.name"), "a");
     assert_eq!(shown(&config, "storage.dir"), "caf\u{fffd}");
 }
-
-#[test]
-fn a_deprecated_key_is_accepted_with_a_warning() {
-    let in_file = load(format!("{FILE}[limits]\nmodule_mb = 4\n"), &[]);
-    for config in [in_file, load(FILE, &[("limits.module_mb", "4")])] {
-        let warnings = config.unwrap().warnings();
-        assert!(
-            matches!(&warnings[..], [one] if one.contains("`limits.module_mb` is deprecated")),
-            "{warnings:?}"
-        );
-    }
-}

@@ -1,7 +1,6 @@
 //! Warnings about settings that are valid but probably unintended.
 
 use super::Config;
-use super::keys::DEPRECATED_KEYS;
 use tracing::level_filters::LevelFilter;
 
 impl Config {
@@ -22,9 +21,6 @@ impl Config {
             warnings.push(format!(
                 "`log.level` is {level:?}, which is not a level, so the node logs nothing; use error, warn, info, debug or trace"
             ));
-        }
-        for key in DEPRECATED_KEYS.iter().filter(|key| self.origins.of(key.name).is_some()) {
-            warnings.push(format!("`{}` is deprecated and has no effect. {}", key.name, key.help));
         }
         warnings
     }

@@ -10,25 +10,22 @@
 //! access.
 
 use super::Access;
-use crate::base::data_dir::sync_dir;
 use crate::base::error::Error;
+use crate::base::whole_file::{self, ReadableBy};
 use merganser_core::model::catalog::{AccessToken, TokenHash};
-use rand::TryRngCore as _;
-use rand::rngs::OsRng;
-use std::fs::{self, File, OpenOptions};
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "operator.token";
-const TEMPORARY: &str = "operator.token.tmp";
 /// Prefix by which people and secret scanners recognize an access token.
 const PREFIX: &str = "merganser_";
 
 /// Returns 256 random bits from the operating system.
 pub(crate) fn new_key() -> Result<[u8; 32], Error> {
     let mut bytes = [0; 32];
-    OsRng.try_fill_bytes(&mut bytes).map_err(|error| Error::System(std::io::Error::other(error)))?;
+    SysRng.try_fill_bytes(&mut bytes).map_err(|error| Error::System(std::io::Error::other(error)))?;
     Ok(bytes)
 }
 
@@ -53,7 +50,8 @@ impl FirstOperator {
             Ok(text) if text.trim().len() == PREFIX.len() + 64 => text.trim().to_owned(),
             _ => {
                 let token = new_token()?;
-                write(dir, &token).map_err(Error::at(&file))?;
+                whole_file::replace(&file, format!("{token}\n").as_bytes(), ReadableBy::Owner)
+                    .map_err(Error::at(&file))?;
                 token
             }
         };
@@ -76,15 +74,4 @@ impl FirstOperator {
         }
         None
     }
-}
-
-fn write(dir: &Path, token: &str) -> std::io::Result<()> {
-    let temporary = dir.join(TEMPORARY);
-    // One that a crash left behind may be readable to others.
-    let _ = fs::remove_file(&temporary);
-    let mut file: File = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    writeln!(file, "{token}")?;
-    file.sync_all()?;
-    fs::rename(&temporary, dir.join(FILE))?;
-    sync_dir(dir)
 }

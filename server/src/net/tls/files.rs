@@ -39,7 +39,7 @@ impl Files {
     pub(super) fn read(dir: &Path) -> Result<Files, BadFile> {
         let read = |name| {
             let path = dir.join(name);
-            merganser_text::read_pem(&path).map_err(|error| BadFile { path, problem: error.to_string() })
+            crate::base::text::read_pem(&path).map_err(|error| BadFile { path, problem: error.to_string() })
         };
         Ok(Files { authority: read(AUTHORITY)?, certificate: read(CERTIFICATE)?, key: read(KEY)? })
     }

@@ -1,6 +1,4 @@
 //! Watches this node's disk, exchanges its state with the peers, and tells core which disks are full or stalled.
-//!
-//! The reports travel in a field of `Messages` that earlier releases ignore.
 
 use super::stalls::Pending;
 use super::{Driver, Link};

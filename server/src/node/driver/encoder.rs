@@ -6,13 +6,8 @@ use crate::net::frames::Outgoing;
 use crate::observability::traces::{Parent, envelope};
 use bytes::{Bytes, BytesMut};
 use merganser_core::base::id::NodeId;
-use merganser_core::model::catalog::Protocol;
 use merganser_core::protocol::message::Message;
 
-/// The first protocol version that supports the envelope that carries a parent span.
-const TRACED_SINCE: Protocol = Protocol::V4;
-/// The first protocol version in which a body can travel beside its message.
-const PACKED_SINCE: Protocol = Protocol::V6;
 /// Size of the buffers that encoded messages share.
 const BUFFER_BYTES: usize = 64 << 10;
 /// Larger messages get their own buffer, because a message that is queued for a slow peer pins the whole
@@ -28,28 +23,25 @@ pub(super) struct MessageEncoder {
 }
 
 impl MessageEncoder {
-    /// Encodes a message for a peer that speaks `protocol`.
+    /// Encodes a message for a peer.
     pub(super) fn outgoing(
         &mut self,
         to: NodeId,
         mut message: Message,
         parent: Option<Parent>,
-        protocol: Protocol,
         bodies: &mut Bodies,
     ) -> Outgoing {
         let subject = self.subjects.on_sent(to, &message);
         let body = match &mut message {
-            Message::Replicate { record, .. } | Message::Relay { record, .. } if protocol >= PACKED_SINCE => {
+            Message::Replicate { record, .. } | Message::Relay { record, .. } => {
                 bodies.share(&record.body).inspect(|_| record.body.clear())
             }
             _ => None,
         };
         let bytes = self.bytes(message);
         match parent {
-            Some(parent) if protocol >= TRACED_SINCE => {
-                Outgoing { message: envelope(&parent, &bytes), body, subject }
-            }
-            _ => Outgoing { message: bytes, body, subject },
+            Some(parent) => Outgoing { message: envelope(&parent, &bytes), body, subject },
+            None => Outgoing { message: bytes, body, subject },
         }
     }
 

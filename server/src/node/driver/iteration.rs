@@ -11,7 +11,6 @@ use merganser_core::base::id::{ClientTicket, Millis, Ticket};
 use merganser_core::base::maintenance::Order;
 use merganser_core::base::uptime::Uptime;
 use merganser_core::model::catalog::KeyspaceEntry;
-use merganser_core::model::catalog::Protocol;
 use merganser_core::model::chunk::{ChunkFailure, ChunkId, StagedChunk};
 use merganser_core::model::request::{Outcome, Problem, UnresolvedCause};
 use merganser_core::protocol::admin::{AdminProblem, AdminReply};
@@ -104,7 +103,7 @@ impl Driver {
                 let catalog = self.node.catalog();
                 let _ = reply.send(NowReply {
                     moment: Some(Moment { session: boot_id, running_ms, store_by_ms: 0 }),
-                    heeds_store_by: catalog.protocol() >= Protocol::V9,
+                    heeds_store_by: true,
                     disk_stalled: self.state.disks.is_stalled(now),
                     cancels_duplicate_operations: self.plugins.cancels_duplicate_operations(catalog),
                 });
@@ -239,13 +238,7 @@ impl Driver {
                             let peer = || self.directory.name(to);
                             let parent = self.spans.sent(within, to, &message, peer);
                             let bodies = &mut self.state.bodies;
-                            link.messages.push(self.state.encoder.outgoing(
-                                to,
-                                message,
-                                parent,
-                                link.protocol,
-                                bodies,
-                            ));
+                            link.messages.push(self.state.encoder.outgoing(to, message, parent, bodies));
                         }
                         None => self.metrics.peer_messages_dropped.add(1),
                     },
@@ -313,6 +306,7 @@ impl Driver {
                 self.plugins.prepare(plugin.hash);
             }
             self.plugins.follow(self.node.catalog());
+            self.directory.follow_policies(self.node.catalog());
             let keyspaces = &self.node.catalog().keyspaces;
             let all = &self.metrics.requests_by_keyspace;
             self.state.requests.keep(all, |name| keyspaces.contains_key(name));

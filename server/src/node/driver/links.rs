@@ -37,7 +37,10 @@ impl Driver {
     /// during finalization.
     pub(super) fn finalized(&self) {
         let protocol = self.node.catalog().protocol();
-        self.directory.finalized.set(protocol);
+        let finalized = self.node.catalog().finalized();
+        if self.directory.finalized.set(finalized) != finalized {
+            tracing::info!(%protocol, "finalized");
+        }
         for (peer, link) in self.state.links.iter().filter(|(_, link)| link.protocol < protocol) {
             let peer = self.directory.name(*peer);
             tracing::warn!(peer, speaks = %link.protocol, finalized = %protocol, "peer_too_old");

@@ -6,7 +6,7 @@ use crate::node::verify::Verifier;
 use crate::observability::metrics::{self, metric};
 use merganser_core::base::id::{Millis, NodeId};
 use merganser_core::cluster::membership::MemberState;
-use merganser_core::model::catalog::{Catalog, Protocol};
+use merganser_core::model::catalog::Protocol;
 
 impl Driver {
     pub(super) fn snapshot(&mut self, now: Millis) -> Snapshot {
@@ -65,15 +65,18 @@ impl Driver {
         let of_storage = self.db.metrics();
         metrics.extend(metrics::of_storage(&of_storage, self.db.pressure()));
         metrics.extend(status.metrics.iter().map(|(name, help, value)| metric(name, help, *value)));
-        metrics::add_deprecated(&mut metrics);
         let (layout, mut members) = (self.node.metadata().layout.clone(), self.node.members(now));
         members.retain(|member| !layout.is_invited(member.node) || member.node == self.directory.this);
         let mut snapshot = Snapshot {
             layout,
             remedy: self.node.metadata().remedy(),
-            is_new_cluster: *self.node.catalog() == Catalog::default()
-                && self.directory.protocol >= Protocol::NEWEST
-                && self.state.links.values().all(|link| link.protocol >= Protocol::NEWEST),
+            coming_protocol: self.node.catalog().finalized().unwrap_or_else(|| {
+                self.state
+                    .links
+                    .values()
+                    .map(|link| link.protocol)
+                    .fold(self.directory.protocol, Protocol::min)
+            }),
             transfer: self.node.transfer(now),
             unreported: self.node.awaited().unwrap_or_default(),
             stored_bytes: of_storage.table_bytes + of_storage.memtable_bytes,

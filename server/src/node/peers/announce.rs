@@ -1,6 +1,4 @@
 //! Sends a peer the members' addresses and the list of nodes that this node is linked with.
-//!
-//! Both travel in a field of `Messages` that earlier releases ignore.
 
 use super::link::Shared;
 use crate::cluster::addresses::AddressBook;

@@ -13,7 +13,7 @@ use crate::cluster::roster::{Entry, Roster};
 use crate::net::tls;
 use crate::node::inbox::Input;
 use merganser_core::base::id::NodeId;
-use rand::Rng;
+use rand::RngExt;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -28,12 +28,6 @@ const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// How long the second side of a pair waits for the first to dial.
 const HEAD_START: Duration = Duration::from_millis(250);
-/// The head start for a founder that may run an earlier release, which would refuse the link and raise an
-/// alert. It exceeds that release's longest backoff.
-const HEAD_START_LONG: Duration = Duration::from_secs(3);
-/// Part of the reason with which an earlier release refuses a link that was dialled in the wrong direction.
-/// It does not mean that the founder belongs to another cluster.
-const WRONG_DIRECTION: &str = "of a pair the later member dials";
 
 /// Spawns a dial task for each current and future member. The tasks end with the runtime.
 pub(crate) async fn dial_all<N: Network>(
@@ -77,7 +71,7 @@ async fn maintain_link<N: Network>(
             let Some(entry) = roster.peer(peer) else { return };
             if last_failure.is_none() && roster.dialled(peer).is_none() {
                 let linked = pair.until(|boot_ids| !boot_ids.is_empty());
-                if timeout(head_start(&shared, &roster, peer), linked).await.is_ok() {
+                if timeout(HEAD_START, linked).await.is_ok() {
                     continue;
                 }
             }
@@ -114,16 +108,11 @@ async fn maintain_link<N: Network>(
     }
 }
 
-fn head_start(shared: &Shared, roster: &Roster, peer: NodeId) -> Duration {
-    let accepts = roster.changed_at.is_some() || shared.addresses.has_announced(peer);
-    if accepts || shared.addresses.has_moved() { HEAD_START } else { HEAD_START_LONG }
-}
-
 /// Records a failed attempt for readiness, for the status and for the topology.
 fn record_failure(shared: &Shared, peer: NodeId, failure: &Failure) {
     let is_refusal = match failure {
         Failure::Refused(_) | Failure::Tls(_) => true,
-        Failure::Ended(Ended::Farewell(reason)) if !reason.contains(WRONG_DIRECTION) => {
+        Failure::Ended(Ended::Farewell(_)) => {
             shared.refusals.note(Some(peer), &failure.to_string());
             true
         }

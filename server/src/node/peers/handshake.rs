@@ -80,6 +80,12 @@ pub(crate) enum Refusal {
     #[error("the peer supports {theirs}, but this node supports {ours}; upgrade the older node")]
     Protocol { theirs: ProtocolRange, ours: ProtocolRange },
     #[error(
+        "the peer's cluster is not finalized for protocol {}, so it cannot be upgraded one node at a time; stop \
+         all its nodes, and then start them with this release",
+        Protocol::OLDEST
+    )]
+    Unfinalized,
+    #[error(
         "the peer belongs to cluster {theirs:?}, but this node belongs to {ours:?}; check \
          `cluster.name` and the addresses"
     )]
@@ -180,9 +186,13 @@ impl Credentials {
     /// A peer that knows of a later membership change may itself be a new member. Until that is confirmed,
     /// core accepts only cluster metadata on its link.
     pub(crate) fn check_hello(&self, hello: &Hello, expected: Option<&str>) -> Result<NodeId, Refusal> {
-        let newest = Protocol(hello.protocol);
-        let oldest = if hello.protocol_oldest == 0 { newest } else { Protocol(hello.protocol_oldest) };
-        let (theirs, ours) = (ProtocolRange { oldest, newest }, self.supported_protocols());
+        // In a finalized cluster, such a peer has an empty disk, or has missed the finalization.
+        if is_unfinalized(hello) && !self.finalized.is_set() {
+            return Err(Refusal::Unfinalized);
+        }
+        let theirs =
+            ProtocolRange { oldest: Protocol(hello.protocol_oldest), newest: Protocol(hello.protocol) };
+        let ours = self.supported_protocols();
         if theirs.oldest > ours.newest || theirs.newest < ours.oldest {
             return Err(Refusal::Protocol { theirs, ours });
         }
@@ -265,8 +275,7 @@ impl Credentials {
         Err(Refusal::Secret { theirs: from.node.clone() })
     }
 
-    /// Returns one MAC per key. The previous key's comes last, because earlier releases read only the last
-    /// one.
+    /// Returns one MAC per key.
     fn macs(&self, keys: &[[u8; 32]], prover: &str, verifier: &str, nonce: &[u8]) -> Vec<blake3::Hash> {
         let mac = |key: &[u8; 32]| {
             let mut hasher = blake3::Hasher::new_keyed(key);
@@ -286,6 +295,11 @@ fn keys(secret: &Secret) -> Keys {
         own: secret.each().map(key).collect(),
         accepted: secret.accepted().map(|secret| key(&secret)).collect(),
     }
+}
+
+/// Returns whether the peer still acts on a protocol that this release does not speak.
+pub(super) fn is_unfinalized(hello: &Hello) -> bool {
+    Protocol(hello.protocol_oldest) < Protocol::OLDEST
 }
 
 /// Returns the peer's newest protocol version, capped at the newest that this release knows.
@@ -386,11 +400,14 @@ mod tests {
         let (this, mut older) = (node(high, "secret"), node(low, "secret"));
         older.protocol = Protocol::OLDEST;
         assert!(this.check_hello(&older.hello(&[1; 32]), None).is_ok());
-        this.finalized.set(Protocol::NEWEST);
+        this.finalized.set(Some(Protocol::OLDEST));
+        let of_empty_disk = Hello { protocol_oldest: 3, ..older.hello(&[1; 32]) };
+        assert!(this.check_hello(&of_empty_disk, None).is_ok());
+        this.finalized.set(Some(Protocol::NEWEST));
         let refusal = this.check_hello(&older.hello(&[1; 32]), None).unwrap_err().to_string();
         assert_eq!(
             refusal,
-            "the peer supports protocol 3, but this node supports protocol 11; upgrade the older node"
+            "the peer supports protocol 10, but this node supports protocol 11; upgrade the older node"
         );
         assert!(matches!(
             older.check_hello(&this.hello(&[1; 32]), Some(high)),
@@ -423,9 +440,9 @@ mod tests {
         };
         let newer = with(|hello| (hello.protocol, hello.protocol_oldest) = (100, 99));
         assert!(newer.to_string().starts_with("the peer supports protocols 99 to 100"), "{newer}");
-        let older = with(|hello| (hello.protocol, hello.protocol_oldest) = (2, 0));
-        assert!(older.to_string().starts_with("the peer supports protocol 2"), "{older}");
-        let newer = Hello { protocol: 99, protocol_oldest: 2, ..good.clone() };
+        assert_eq!(with(|hello| (hello.protocol, hello.protocol_oldest) = (8, 8)), Refusal::Unfinalized);
+        assert_eq!(with(|hello| (hello.protocol, hello.protocol_oldest) = (10, 9)), Refusal::Unfinalized);
+        let newer = Hello { protocol: 99, protocol_oldest: 10, ..good.clone() };
         assert!(this.check_hello(&newer, None).is_ok(), "the version ranges overlap");
         assert!(matches!(with(|hello| hello.cluster = "x".into()), Refusal::Cluster { .. }));
         assert!(matches!(with(|hello| hello.node = "x".into()), Refusal::UnknownNode { .. }));

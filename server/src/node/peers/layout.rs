@@ -87,7 +87,7 @@ mod tests {
         assert_eq!(said(|cluster| cluster.members.reverse()), None);
         assert_eq!(said(|cluster| cluster.members[1].peer_address = "elsewhere:2".into()), None);
         assert_eq!(said(|cluster| cluster.members[1].datacenter = "default".into()), None);
-        assert!(ours.datacenters.is_empty(), "earlier releases send none");
+        assert!(ours.datacenters.is_empty(), "the default datacenter has no digest");
         type Change = fn(&mut Cluster);
         let cases: [(Change, &str); 5] = [
             (|cluster| cluster.members[0].datacenter = "eu".into(), "datacenters"),

@@ -20,7 +20,7 @@ use crate::observability::metrics::Metrics;
 use merganser_core::base::id::NodeId;
 use merganser_proto::internal::v1::{Announcements, Hello, Proof, frame};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -286,7 +286,9 @@ fn count_refusal(metrics: &Metrics, failure: &Failure) {
         | Refusal::NotInvited { .. }
         | Refusal::Certificate { .. } => &metrics.links_refused_node,
         Refusal::Layout { .. } => &metrics.links_refused_layout,
-        Refusal::Protocol { .. } | Refusal::Malformed(_) => &metrics.links_refused_protocol,
+        Refusal::Protocol { .. } | Refusal::Unfinalized | Refusal::Malformed(_) => {
+            &metrics.links_refused_protocol
+        }
     };
     counter.add(1);
 }

@@ -16,12 +16,14 @@ mod dial;
 mod handshake;
 mod layout;
 mod link;
+mod probe;
 mod secret;
 mod wire;
 
 pub(crate) use bulk::Bulk;
 pub(crate) use dial::dial_all;
 pub(crate) use handshake::Credentials;
+pub(crate) use probe::find_earlier_release;
 
 use crate::base::config::Config;
 use crate::cluster::directory::Directory;

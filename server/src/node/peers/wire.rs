@@ -23,7 +23,7 @@ use tokio_util::io::poll_read_buf;
 
 const LENGTH_BYTES: usize = 4;
 /// Maximum size of a frame before the peer is authenticated.
-const HANDSHAKE_FRAME_BYTES_MAX: usize = 16 << 10;
+pub(super) const HANDSHAKE_FRAME_BYTES_MAX: usize = 16 << 10;
 /// Size of a link's read buffer and of its write buffer. A larger frame gets its own allocation.
 const BUFFER_BYTES: usize = 64 << 10;
 /// Timeout for sending the last frames when a link is closed.

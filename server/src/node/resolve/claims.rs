@@ -3,7 +3,7 @@
 //! In tests, several nodes share one engine, and one may still use a plugin that another has removed. A
 //! module is therefore unloaded only when no node claims it.
 
-use merganser_plugin_host::{Host, PluginHash, built_in};
+use merganser_plugin_host::{Host, PluginHash, embedded};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,7 @@ impl Claims {
         // Hold the lock while unloading, so that no node claims a module that is about to be unloaded.
         let mut claims = CLAIMS.lock();
         claims.insert(self.0, plugins);
-        let built_in = built_in().iter().map(|plugin| plugin.hash);
+        let built_in = embedded().map(|plugin| plugin.hash);
         host.keep(&claims.values().flatten().copied().chain(built_in).collect());
     }
 }

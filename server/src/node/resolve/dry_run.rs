@@ -5,7 +5,7 @@
 use super::convert;
 use super::three_way::Conflict;
 use merganser_core::model::plugin::{PluginAnswer, PluginCall};
-use merganser_plugin_host::{DryRun, Failure, Stats, World};
+use merganser_plugin_host::{DryRun, Failure, Stats, World, validation};
 use parking_lot::FairMutex;
 
 /// The result of [`call`].
@@ -26,16 +26,21 @@ pub(crate) fn call(plugin: &DryRun, call: PluginCall) -> Result<Called, Failure>
         input_id = id;
         (answer, stats, report)
     };
-    let outcome = match conflict {
-        Some(conflict) => conflict.merge(call.key(), plugin.limits(), one),
+    let (mut outcome, mut stats, report) = match conflict {
+        Some(conflict) => conflict.merge(call.key(), plugin.limits(), &mut one),
         None => {
-            let (answer, stats, _) = one(call);
+            let (answer, stats, _) = one(call.clone());
             (answer, stats, None)
         }
     };
+    if let Some(call) = validation::of_result(&call, &outcome) {
+        let (validated, used, _) = one(call);
+        stats += used;
+        outcome = validation::judge(outcome, validated);
+    }
     match outcome {
-        (Err(failure @ Failure::Host(_)), ..) => Err(failure),
-        (answer, stats, report) => Ok(Called { answer: convert::answer(answer, report), stats, input_id }),
+        Err(failure @ Failure::Host(_)) => Err(failure),
+        answer => Ok(Called { answer: convert::answer(answer, report), stats, input_id }),
     }
 }
 

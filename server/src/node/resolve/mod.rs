@@ -33,12 +33,12 @@ use claims::Claims;
 use lanes::{Job, Lanes, Taken};
 use loads::{Load, Message};
 use merganser_core::base::id::{KeyspaceId, PluginHash, Ticket};
-use merganser_core::model::catalog::{Catalog, Policy};
+use merganser_core::model::catalog::{Catalog, PluginRef, Policy};
 use merganser_core::model::plugin::{MergeReport, PluginAnswer, PluginCall, World};
 use merganser_core::protocol::event::Event;
 use merganser_plugin_host::{
     self as host, Answer, Breaker, BreakerOptions, Cache, Change, Compiler, Failure, Host, Limits, Permit,
-    Stats,
+    Stats, validation,
 };
 use parking_lot::Mutex;
 use poison::{Poison, Subject};
@@ -204,10 +204,13 @@ impl Plugins {
         }
     }
 
-    /// Records that a keyspace refers to a module. A built-in module is compiled ahead of its first call.
+    /// Records that a keyspace refers to a module. A built-in module is compiled ahead of its first call, and so is the
+    /// one that takes its place when an upgrade is finalized.
     pub(crate) fn prepare(&self, hash: PluginHash) {
         self.shared.priorities.note_awaited(hash);
-        if let Some(plugin) = find_built_in(hash) {
+        let Some(plugin) = find_built_in(hash) else { return };
+        let successor = host::built_in().iter().find(|it| it.name == plugin.name && it.hash != plugin.hash);
+        for plugin in std::iter::once(plugin).chain(successor) {
             let _ = self.loader.send(Message::Load(Load::built_in(plugin)));
         }
     }
@@ -262,7 +265,7 @@ impl Shared {
             return Next::Continue;
         }
         let plugin = convert::hash(lane.1);
-        let (outcome, stats, report) = match &job.conflict {
+        let (mut outcome, mut stats, report) = match &job.conflict {
             Some(conflict) if self.host.world(&plugin) == Some(host::World::ThreeWay) => {
                 conflict.merge(job.call.key(), self.host.limits(), |call| {
                     self.host.call_with_report(&plugin, call)
@@ -273,7 +276,7 @@ impl Shared {
                 let (mut outcome, mut stats) = self.host.call(&plugin, job.call.clone());
                 if let Some(validation) = validation.filter(|_| unreadable::undecodable(&outcome).is_some()) {
                     let (validated, used) = self.host.call(&plugin, validation);
-                    (stats.fuel, stats.micros) = (stats.fuel + used.fuel, stats.micros + used.micros);
+                    stats += used;
                     if let Some(message) = unreadable::undecodable(&validated) {
                         outcome = Ok(host::Answer::Unresolved(unreadable::reason(message)));
                     }
@@ -281,6 +284,11 @@ impl Shared {
                 (outcome, stats, None)
             }
         };
+        if let Some(call) = validation::of_result(&job.call, &outcome) {
+            let (validated, used) = self.host.call(&plugin, call);
+            stats += used;
+            outcome = validation::judge(outcome, validated);
+        }
         if let Ok(answer) = &outcome {
             self.slow_answers.lock().offer(lane.1, &job.call, Some(answer), stats.fuel);
         }
@@ -299,7 +307,7 @@ impl Shared {
         let is_one_call = |world| world != host::World::ThreeWay || job.conflict.is_none();
         let is_long = self.slow_answers.lock().is_long(lane.1, &job.call);
         if !is_long && self.host.world(&plugin).is_some_and(is_one_call) {
-            if let Some((outcome, stats)) = self.host.call_briefly(&plugin, &job.call, BRIEF_FUEL) {
+            if let Some((outcome, stats)) = self.call_briefly(&plugin, &job.call) {
                 return self.finish(lane, &job, outcome, stats, None);
             }
             self.slow_answers.lock().offer(lane.1, &job.call, None, BRIEF_FUEL);
@@ -307,6 +315,19 @@ impl Shared {
         let subject = job.subject;
         self.lanes.put_back(lane, job, |other| other.subject == subject);
         Next::Continue
+    }
+
+    /// Makes a call and validates its result, unless either takes long.
+    fn call_briefly(
+        &self,
+        plugin: &host::PluginHash,
+        call: &host::Call,
+    ) -> Option<(Result<Answer, Failure>, Stats)> {
+        let (outcome, mut stats) = self.host.call_briefly(plugin, call, BRIEF_FUEL)?;
+        let Some(call) = validation::of_result(call, &outcome) else { return Some((outcome, stats)) };
+        let (validated, used) = self.host.call_briefly(plugin, &call, BRIEF_FUEL)?;
+        stats += used;
+        Some((validation::judge(outcome, validated), stats))
     }
 
     /// Answers a call that repeats a slow one, and returns whether it did. A breaker's probe must really run.
@@ -406,7 +427,7 @@ impl Shared {
     fn keep(&self, hashes: &BTreeSet<PluginHash>) {
         self.priorities.keep(hashes);
         self.breakers.lock().retain(|(_, hash), _| hashes.contains(hash) || find_built_in(*hash).is_some());
-        let built_in = host::built_in().iter().map(|known| PluginHash(known.hash.0));
+        let built_in = host::embedded().map(|known| PluginHash(known.hash.0));
         let kept: BTreeSet<_> =
             hashes.iter().copied().chain(built_in).map(|hash| format!("{hash:?}")).collect();
         self.metrics.plugin_calls_by_module.keep(|module| kept.contains(module));
@@ -481,12 +502,26 @@ fn limits(threads: u32) -> Limits {
 }
 
 fn find_built_in(hash: PluginHash) -> Option<&'static host::BuiltIn> {
-    host::built_in().iter().find(|plugin| plugin.hash.0 == hash.0)
+    host::find_embedded(convert::hash(hash))
 }
 
 /// Returns the catalog entries of the built-in plugins.
 pub(crate) fn built_in() -> Vec<merganser_core::model::catalog::PluginEntry> {
     host::built_in().iter().map(convert::built_in).collect()
+}
+
+/// Returns the catalog entries of the modules that stand in for built-in plugins until an upgrade is finalized.
+pub(crate) fn interim() -> Vec<merganser_core::model::catalog::PluginEntry> {
+    host::interim().iter().map(convert::built_in).collect()
+}
+
+/// Returns the replaced modules of the built-in plugins, each with the current one.
+pub(crate) fn replaced() -> BTreeMap<PluginHash, PluginRef> {
+    let of = |plugin: &'static host::BuiltIn| {
+        let current = PluginRef { name: plugin.name.into(), hash: PluginHash(plugin.hash.0) };
+        plugin.replaces().map(move |hash| (PluginHash(hash.0), current.clone()))
+    };
+    host::built_in().iter().flat_map(of).collect()
 }
 
 /// Returns the built-in plugins whose puts must be merged before they are stored.

@@ -1,4 +1,4 @@
-//! Compiles the current built-in plugins into the disk cache after a start, so that their first use only reads a file.
+//! Compiles the built-in plugins into the disk cache after a start, so that their first use only reads a file.
 
 use merganser_plugin_host::{BuiltIn, Host, built_in};
 use std::cmp::Reverse;
@@ -34,7 +34,9 @@ pub(super) fn start(host: Arc<Host>) -> std::io::Result<()> {
     if cfg!(debug_assertions) && shared_dir.is_none() {
         return Ok(());
     }
-    let mut modules = current_modules();
+    let mut modules: Vec<_> = built_in().iter().collect();
+    // The largest is first, because its first use would wait longest.
+    modules.sort_by_key(|plugin| Reverse(plugin.wasm.len()));
     PENDING.store(modules.len(), Ordering::Relaxed);
     std::thread::Builder::new().name("plugin-cache".into()).spawn(move || {
         std::thread::sleep(START_DELAY);
@@ -49,13 +51,6 @@ pub(super) fn start(host: Arc<Host>) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Returns the modules that new keyspaces get. The largest is first, because its first use would wait longest.
-fn current_modules() -> Vec<&'static BuiltIn> {
-    let mut modules: Vec<_> = built_in().iter().filter(|plugin| plugin.name == plugin.plain_name()).collect();
-    modules.sort_by_key(|plugin| Reverse(plugin.wasm.len()));
-    modules
-}
-
 /// Precompiles a module, or returns `false` if another node is doing so. A failure leaves it to its first use.
 fn settle(host: &Host, plugin: &BuiltIn, shared_dir: Option<&Path>) -> bool {
     match host.precompile(plugin, shared_dir) {
@@ -65,19 +60,4 @@ fn settle(host: &Host, plugin: &BuiltIn, shared_dir: Option<&Path>) -> bool {
     }
     PENDING.fetch_sub(1, Ordering::Relaxed);
     true
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_newest_modules_are_precompiled() {
-        let names: Vec<_> = current_modules().iter().map(|plugin| plugin.name).collect();
-        assert_eq!(names[0], "automerge");
-        for plugin in built_in() {
-            let is_newest = plugin.newest_at(u32::MAX).unwrap().name == plugin.name;
-            assert_eq!(names.contains(&plugin.name), is_newest, "{}", plugin.name);
-        }
-    }
 }

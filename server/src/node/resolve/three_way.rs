@@ -47,9 +47,7 @@ impl Conflict {
             };
             let [left, right] = [left, right].map(|side| convert::sibling(side.clone()));
             let (answer, stats, report) = call(Call::ThreeWay { key: key.clone(), base, left, right });
-            total.fuel += stats.fuel;
-            total.micros += stats.micros;
-            total.memory_bytes = total.memory_bytes.max(stats.memory_bytes);
+            total += stats;
             let report = report.map(|Report { discarded, coincided }| {
                 Box::new(MergeReport { discarded, coincided, is_unknown: false })
             });

@@ -107,7 +107,7 @@ counters! {
     plugin_loads: "Plugins compiled.",
     notices_read_repair: "Read repairs: stale replicas that were sent a newer state.",
     notices_wrote_back: "Conflict resolutions written back by this node as the key's owner.",
-    conflict_log_removals_missed: "Deleted keys whose entries could not be removed from the conflict log. They stay hidden, unless the key is created again before they expire.",
+    conflict_log_removals_missed: "Deleted keys whose entries could not be removed from the conflict log. They stay hidden until they expire.",
     notices_corrupt_record: "Stored records that were damaged or could not be decoded. Should be 0.",
     notices_range_lost: "Key ranges for which no replica had an intact copy, so keys may be lost. Should be 0.",
     notices_large_context: "Keys whose causal context grew to 32 spans. Should be 0.",
@@ -204,17 +204,6 @@ impl Counter {
 /// Builds one metric sample.
 pub(crate) fn metric(name: &str, help: &str, value: f64) -> Metric {
     Metric { name: name.into(), help: help.into(), value }
-}
-
-/// Former names that dashboards may still use, each with the name of the metric whose value it reports.
-const DEPRECATED: [(&str, &str); 1] = [("keys_purged", "keyspaces_purged")];
-
-/// Repeats metrics under their deprecated names.
-pub(crate) fn add_deprecated(metrics: &mut Vec<Metric>) {
-    for (alias, name) in DEPRECATED {
-        let value = metrics.iter().find(|metric| metric.name == name).map(|metric| metric.value);
-        metrics.extend(value.map(|value| metric(alias, &format!("Deprecated alias of {name}."), value)));
-    }
 }
 
 /// Returns the storage engine's metrics.

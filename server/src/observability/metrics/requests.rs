@@ -202,7 +202,10 @@ mod tests {
             until: None,
             retry_of_ms_ago: None,
             may_be_retry: false,
+            lead_ms: None,
             store_by_ms: None,
+            entry: None,
+            session: None,
             operation: Operation::Get { want: Want::Resolved, at_least: Vec::new() },
         }
     }

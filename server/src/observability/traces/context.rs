@@ -7,6 +7,9 @@
 //! Neither source is trusted: malformed context is treated as no trace.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use opentelemetry::{Context, propagation::TextMapPropagator as _, trace::TraceContextExt as _};
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use std::collections::HashMap;
 
 /// The first byte of a traced message. Core's own messages never start with it.
 const TRACED: u8 = 2;
@@ -32,36 +35,15 @@ impl TraceParent {
     /// Parses the header's value: <https://www.w3.org/TR/trace-context/#traceparent-header>.
     pub(crate) fn read(text: &[u8]) -> Option<TraceParent> {
         let text = std::str::from_utf8(text).ok()?;
-        let mut parts = text.split('-');
-        let [version, trace, span, flags] = [(); 4].map(|()| parts.next().unwrap_or_default());
-        let version: [u8; 1] = hex(version)?;
-        // Later versions may append more fields.
-        if version == [0xff] || (version == [0] && parts.next().is_some()) {
-            return None;
-        }
-        let parent = Parent { trace: hex(trace)?, span: hex(span)? };
-        let [flags] = hex(flags)?;
-        let is_valid = parent.trace != [0; 16] && parent.span != [0; 8];
-        is_valid.then_some(TraceParent { parent, sampled: flags & 1 == 1 })
+        let headers = HashMap::from([("traceparent".to_owned(), text.to_owned())]);
+        let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
+        let client = context.span().span_context().clone();
+        let (trace, span) = (client.trace_id(), client.span_id());
+        // The library pads an id that is too short, which would name another trace.
+        let is_valid = client.is_valid() && text.contains(&format!("-{trace}-{span}-"));
+        let parent = Parent { trace: trace.to_bytes(), span: span.to_bytes() };
+        is_valid.then_some(TraceParent { parent, sampled: client.is_sampled() })
     }
-}
-
-/// Parses exactly `2 * N` lower-case hex digits.
-fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * N {
-        return None;
-    }
-    let value = |digit: u8| match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    };
-    let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = value(pair[0])? << 4 | value(pair[1])?;
-    }
-    Some(bytes)
 }
 
 /// Prefixes a message with its parent span.

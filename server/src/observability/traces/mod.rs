@@ -15,7 +15,6 @@ use opentelemetry::{InstrumentationScope, KeyValue};
 use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithTonicConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{BatchSpanProcessor, SpanData, SpanEvents, SpanLinks, SpanProcessor as _};
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use sampler::Sampler;
 use std::sync::Arc;
@@ -50,7 +49,7 @@ pub(crate) struct Span {
 /// Returns the PEM text of `traces.ca_file`, if tracing is enabled and that key is set.
 pub(crate) fn collector_authority(config: &Config) -> Result<Option<Vec<u8>>, ConfigError> {
     let (Some(_), Some(file)) = (&config.traces.endpoint, &config.traces.ca_file) else { return Ok(None) };
-    merganser_text::read_pem(file).map(Some).map_err(|error| ConfigError::Invalid {
+    crate::base::text::read_pem(file).map(Some).map_err(|error| ConfigError::Invalid {
         key: "traces.ca_file".into(),
         problem: format!("is {}: {error}", file.display()),
         fix: "set it to a file that contains the collector's CA certificate".into(),
@@ -82,7 +81,7 @@ impl Traces {
         Ok(Some(Traces {
             processor: Arc::new(processor),
             scope: InstrumentationScope::builder("merganser").with_version(env!("CARGO_PKG_VERSION")).build(),
-            sampler: Sampler::new(config.traces.ratio, SmallRng::from_os_rng()),
+            sampler: Sampler::new(config.traces.ratio, rand::make_rng::<SmallRng>()),
             slow: Duration::from_millis(config.traces.slow_ms),
         }))
     }

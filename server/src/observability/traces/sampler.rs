@@ -1,7 +1,7 @@
 //! Decides which requests are traced. For most requests, the decision costs one decrement.
 
 use super::context::{Parent, TraceParent};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 /// Samples requests at random, with a fixed ratio.

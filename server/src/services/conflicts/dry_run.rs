@@ -227,7 +227,7 @@ impl Case {
 
     async fn logged(keyspace: &Keyspace<'_>, id: &Bytes) -> Result<Case, Status> {
         let Some(id) = EntryId::of_sort_key(id) else { return Ok(Case::Expired) };
-        Ok(log::read(keyspace, id, None, log::KeyCheck::Here)
+        Ok(log::read(keyspace, id, None, log::KeyCheck::Read)
             .await?
             .map_or(Case::Expired, |entry| Case::Logged(id, Box::new(entry))))
     }

@@ -24,23 +24,20 @@ pub(super) async fn explain(
     request: v1::ExplainRequest,
 ) -> Result<v1::ExplainReply, Status> {
     let key = keyspace.key(request.key, &request.sort_key)?;
+    let found = keyspace.inspect(key.clone()).await?;
     let logged = log::page(
         keyspace,
         v1::ConflictLogRequest { key: key.clone(), limit: ENTRIES_MAX, ..Default::default() },
-        log::KeyCheck::ByCaller,
-    );
-    let (found, logged) = tokio::join!(keyspace.inspect(key.clone()), logged);
-    let found = found?;
-    let (mut entries, log_note) = match (logged, log::why_none(&keyspace.entry)) {
+        log::KeyCheck::Known(&found),
+    )
+    .await;
+    let (entries, log_note) = match (logged, log::why_none(&keyspace.entry)) {
         (Ok(page), _) => (page.entries, String::new()),
         (_, Some(why)) => (Vec::new(), why.into()),
         (Err(status), None) => {
             (Vec::new(), format!("the conflict log could not be read: {}", status.message()))
         }
     };
-    if !found.joined.is_live(found.viewed_at) {
-        entries.retain(|entry| entry.answer.as_ref().is_some_and(|answer| answer.kind() == Kind::Deleted));
-    }
     let (host, directory) = (Arc::clone(&keyspace.shared().host), Arc::clone(&keyspace.shared().directory));
     let explained = move || {
         let (entry, live) = (&found.entry, found.joined.live_at(found.viewed_at));
@@ -99,7 +96,7 @@ fn without_conflict(
         }
     }
     Ok(match (&valid[..], &found.entry.settings.policy) {
-        ([], _) if found.joined.is_empty() => {
+        ([], _) if found.joined.is_unwritten() => {
             answers::without_value(Kind::NotFound, "no reachable replica has the key")
         }
         ([], Policy::Lattice(_)) if !versions.is_empty() => {
@@ -142,7 +139,7 @@ fn replicas(found: &Inspection, versions: &[SiblingView], directory: &Directory)
                 .map(|(index, _)| index)
                 .collect(),
             outdated: own.iter().filter(|dot| !current.contains(dot)).count() as u32,
-            current: state.digest() == found.joined.digest(),
+            current: state.digest_of_versions() == found.joined.digest_of_versions(),
             ..Default::default()
         }
     };

@@ -54,6 +54,7 @@ pub(super) async fn merge(
         let stamp = Stamp { millis: now.0.max(current.stamp.millis + 1), logical: 0 };
         let undo_to = |version: SiblingView| {
             plugin.resolve(&Conflict {
+                created: Default::default(),
                 key: key.clone(),
                 inputs: vec![current.clone(), SiblingView { dots: vec![SUBMITTED], stamp, ..version }],
                 delete_semantics: entry.settings.delete_semantics,
@@ -61,7 +62,14 @@ pub(super) async fn merge(
             })
         };
         for other in others.into_iter().filter(|_| !may_discard) {
-            let undone = undo_to(other)?.0.report.unwrap_or_default().coincided;
+            let (probe, _) = undo_to(other)?;
+            if probe.content.is_none() {
+                return Ok(Err(format!(
+                    "later writes may have brought back another input, since {}",
+                    probe.reason
+                )));
+            }
+            let undone = probe.report.unwrap_or_default().coincided;
             if !undone.is_empty() {
                 return Ok(Err(format!("later writes brought back another input at {undone:?}")));
             }

@@ -1,8 +1,8 @@
 //! Reads and changes a keyspace's conflict log, in the hidden keyspace in which core stores it.
 //!
 //! A page token is the id of the last entry seen. An entry whose parts are not all there is still being written or
-//! is expiring, and is skipped. So is one whose inputs have expired, or whose key has no value for another reason than
-//! the entry's own answer. That holds whether or not `removal` has reached it.
+//! is expiring, and is skipped. So is one that [has ended](LogEntry::is_served) with its inputs or its key,
+//! whether or not `removal` has reached it.
 
 use super::answers;
 use super::keyspace::{Keyspace, in_background, unexpected};
@@ -12,11 +12,13 @@ use crate::services::messages::problem;
 use bytes::Bytes;
 use merganser_core::base::id::{Millis, RequestId};
 use merganser_core::base::key::{self, SortRange};
-use merganser_core::cluster::conflict::{self, Answer, EntryId, LogEntry};
+use merganser_core::base::wire::Reader;
+use merganser_core::cluster::conflict::{self, EntryId, LogEntry};
 use merganser_core::model::catalog::{KeyspaceEntry, Policy};
 use merganser_core::model::request::{
-    Basis, Level, MergeOptions, Operation, Outcome, Request, Scan, Sloppiness, Want,
+    Basis, Inspection, Level, MergeOptions, Operation, Outcome, Request, Scan, Sloppiness, Want,
 };
+use merganser_core::model::version::codec;
 use merganser_proto::v1;
 use prost::Message;
 use std::time::Duration;
@@ -81,12 +83,13 @@ pub(super) async fn for_node(
     }
 }
 
-/// Who leaves out the entries of keys without a value.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum KeyCheck {
+/// How the entries of deleted and expired keys are recognized.
+#[derive(Clone, Copy)]
+pub(super) enum KeyCheck<'a> {
     /// Each entry's key is read, which also repairs it.
-    Here,
-    ByCaller,
+    Read,
+    /// All entries are of this key.
+    Known(&'a Inspection),
 }
 
 pub(super) fn id_text(id: EntryId) -> String {
@@ -118,7 +121,7 @@ pub(super) fn why_none(entry: &KeyspaceEntry) -> Option<&'static str> {
 pub(super) async fn page(
     keyspace: &Keyspace<'_>,
     request: v1::ConflictLogRequest,
-    check: KeyCheck,
+    check: KeyCheck<'_>,
 ) -> Result<v1::ConflictLogReply, Status> {
     let limit = match request.limit {
         0 => ENTRIES_DEFAULT,
@@ -207,7 +210,7 @@ pub(super) async fn ids(
 
 /// Like [`read`], but a missing entry is an error.
 pub(super) async fn require(keyspace: &Keyspace<'_>, id: EntryId) -> Result<LogEntry, Status> {
-    read(keyspace, id, None, KeyCheck::Here).await?.ok_or_else(|| {
+    read(keyspace, id, None, KeyCheck::Read).await?.ok_or_else(|| {
         let message = format!(
             "the conflict log of {} has no entry {}; it may have expired, or its key may have been deleted",
             keyspace.entry.name,
@@ -222,21 +225,27 @@ pub(super) async fn read(
     keyspace: &Keyspace<'_>,
     id: EntryId,
     key: Option<Bytes>,
-    check: KeyCheck,
+    check: KeyCheck<'_>,
 ) -> Result<Option<LogEntry>, Status> {
     let Some(entry) = stored(Rows::ForCall(keyspace), id, key).await? else { return Ok(None) };
-    if entry.expires_at().is_some_and(|at| at <= keyspace.shared().wall_clock.wall()) {
-        return Ok(None);
-    }
-    if check == KeyCheck::ByCaller || entry.answer == Answer::Deleted {
-        return Ok(Some(entry));
-    }
-    // This calls no plugin, and so logs nothing.
+    let created = match check {
+        KeyCheck::Known(found) => {
+            found.joined.is_live(found.viewed_at).then(|| found.joined.created(found.viewed_at))
+        }
+        KeyCheck::Read => created(keyspace, entry.conflict.key.clone()).await?,
+    };
+    Ok(entry.is_served(created, keyspace.shared().wall_clock.wall()).then_some(entry))
+}
+
+/// Returns when a key was created, or `None` if it has no value. This calls no plugin, and so logs nothing.
+async fn created(keyspace: &Keyspace<'_>, key: Bytes) -> Result<Option<Millis>, Status> {
     let get = Operation::Get { want: Want::State, at_least: Vec::new() };
-    match keyspace.request(&keyspace.entry.name, entry.conflict.key.clone(), None, get).await? {
-        Outcome::Got(reply) => Ok((!reply.siblings.is_empty()).then_some(entry)),
-        _ => Err(unexpected()),
-    }
+    let Outcome::Got(mut reply) = keyspace.request(&keyspace.entry.name, key, None, get).await? else {
+        return Err(unexpected());
+    };
+    let Some(encoded) = reply.siblings.pop().and_then(|state| state.content) else { return Ok(None) };
+    let state = codec::read_record(&mut Reader::new(encoded)).and_then(|record| codec::outline(&record.head));
+    Ok(Some(state.map_err(|_| unexpected())?.created(keyspace.shared().wall_clock.wall())))
 }
 
 /// Reads an entry, whatever has become of its key. Without `key`, looks it up in the index.

@@ -100,7 +100,7 @@ impl Conflicts for ConflictsService {
         call: Request<v1::ConflictLogRequest>,
     ) -> Result<Response<v1::ConflictLogReply>, Status> {
         let keyspace = self.admit(&call, &call.get_ref().keyspace, None).await?;
-        log::page(&keyspace, call.into_inner(), log::KeyCheck::Here).await.map(Response::new)
+        log::page(&keyspace, call.into_inner(), log::KeyCheck::Read).await.map(Response::new)
     }
 
     async fn get_entry(

@@ -1,7 +1,7 @@
 //! Removes the entries of deleted keys from the conflict log, in the background.
 //!
-//! The log serves no entry of a key without a value anyway. Removal keeps the entries from returning when the key is
-//! created again, and frees their values. Keys are handled in batches, and one scan finds that a log is empty.
+//! The log does not serve them anyway, unless their own answer had deleted the key. Removal ends those too, and frees
+//! the values. Keys are handled in batches, and one scan finds that a log is empty.
 
 use super::keyspace::unexpected;
 use super::log::{self, Rows};

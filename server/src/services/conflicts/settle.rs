@@ -79,7 +79,7 @@ pub(super) async fn undo(
                 "the key was written or has expired since this resolution; nothing was done",
             ));
         }
-        let basis = if found.joined.is_empty() && input.content.is_some() {
+        let basis = if found.joined.is_unwritten() && input.content.is_some() {
             Basis::Absent
         } else {
             Basis::Unchanged(found.context.clone())
@@ -90,6 +90,7 @@ pub(super) async fn undo(
             inputs: conflict::versions(&found.entry, &write.key, &found.joined.live_at(found.viewed_at)),
             delete_semantics: found.entry.settings.delete_semantics,
             bases: Vec::new(),
+            created: found.joined.created(found.viewed_at),
         });
         match write.version(&version, basis, found.viewed_at).await {
             Err(status)

@@ -79,9 +79,7 @@ impl Reading<'_> {
         if is_transient && !self.plugin.is_candidate {
             return Err(not_now(answer.reason));
         }
-        self.stats.fuel += stats.fuel;
-        self.stats.micros += stats.micros;
-        self.stats.memory_bytes = self.stats.memory_bytes.max(stats.memory_bytes);
+        self.stats += stats;
         Ok(answer)
     }
 }

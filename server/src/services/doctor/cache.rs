@@ -13,7 +13,7 @@ pub(super) fn examine(cache_mb: u64, resident_bytes: u64, metadata_bytes: u64) -
     if needed_mb <= cache_mb {
         return sound("memory", what);
     }
-    let advice = "raise `storage.cache_mb`, or set it to `auto` on a machine with enough memory; until then, \
+    let advice = "raise `storage.cache_mb`, or give the node more memory if that is `auto`; until then, \
                   a get may have to read a filter from each sorted run";
     finding("memory", Verdict::Warning, what, advice)
 }

@@ -152,7 +152,7 @@ impl KeyspacesService {
         base.conflict_log_ms = self.default_conflict_log(&base.policy).await?;
         if self.is_three_way(&base.policy).await? {
             base.ancestors = ANCESTORS_DEFAULT;
-            self.merge_at_write_by_default(&mut change).await?;
+            policy::merge_at_write_by_default(&mut change);
         } else if change.merge_at_write == Some(true) {
             return Err(policy::needs_three_way());
         }

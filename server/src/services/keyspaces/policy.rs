@@ -6,15 +6,12 @@ use crate::services::conflicts::LatticeChange;
 use crate::services::kv::Headers;
 use crate::services::messages::problem::{self, node_stopping};
 use crate::services::plugin_config;
-use crate::services::plugins::needs_protocol;
-use merganser_core::base::id::PluginHash;
 use merganser_core::model::catalog::{
     CONFLICT_LOG_MS_DEFAULT, Change, KeyspaceEntry, PluginRef, Policy, Protocol, Revision, Settings,
 };
 use merganser_core::model::plugin::World;
 use merganser_core::model::version::Kind;
 use merganser_core::protocol::admin::{AdminReply, AdminRequest, PluginView};
-use merganser_plugin_host as host;
 use std::time::Instant;
 use tonic::{Code, Status};
 
@@ -53,23 +50,7 @@ impl KeyspacesService {
             Some(("lattice" | "replicated-type", name)) => (false, self.plugin(name).await?.entry),
             Some(_) => return Err(unknown()),
         };
-        let mut plugin = PluginRef { name: entry.name, hash: entry.hash };
-        // Nodes of earlier releases lack the newer built-in modules, and cannot fetch them.
-        if let Some(module) = host::built_in().iter().find(|it| it.hash.0 == plugin.hash.0) {
-            let Protocol(protocol) = self.0.coming_protocol().await?;
-            if module.protocol > protocol {
-                // A plain name means the newest module that the cluster can use, but a hash means exactly one.
-                if !lower.trim_end().ends_with(module.plain_name()) {
-                    return Err(needs_protocol(&format!("this module of {}", plugin.name), module.protocol));
-                }
-                let earlier =
-                    (protocol..module.protocol).find_map(|at| module.newest_at(at)).unwrap_or(module);
-                if earlier.protocol > protocol {
-                    return Err(needs_protocol(&plugin.name, earlier.protocol));
-                }
-                plugin.hash = PluginHash(earlier.hash.0);
-            }
-        }
+        let plugin = PluginRef { name: entry.name, hash: entry.hash };
         Ok(if resolves { Policy::Resolver(plugin) } else { Policy::Lattice(plugin) })
     }
 
@@ -89,15 +70,6 @@ impl KeyspacesService {
     pub(super) async fn default_conflict_log(&self, policy: &Policy) -> Result<Option<u64>, Status> {
         let has_log = policy.kind() == Kind::Causal && self.0.coming_protocol().await? >= Protocol::V11;
         Ok(has_log.then_some(CONFLICT_LOG_MS_DEFAULT))
-    }
-
-    /// Lets a keyspace that gets a three-way plugin merge at write, unless the change says otherwise.
-    pub(super) async fn merge_at_write_by_default(&self, change: &mut Change) -> Result<(), Status> {
-        // Whoever configures write-back expects siblings to be stored.
-        if change.write_back_delay_ms.is_none() && self.0.coming_protocol().await? >= Protocol::V8 {
-            change.merge_at_write.get_or_insert(true);
-        }
-        Ok(())
     }
 
     /// Completes an update with the defaults that come with its policy.
@@ -129,7 +101,7 @@ impl KeyspacesService {
         }
         let keeps_siblings = before.write_back_delay_ms.is_none();
         if !keeps_siblings && self.is_three_way(&policy).await? && !self.is_three_way(&before.policy).await? {
-            self.merge_at_write_by_default(change).await?;
+            merge_at_write_by_default(change);
         }
         Ok(())
     }
@@ -194,6 +166,14 @@ impl KeyspacesService {
             &hash[..SHORT_HASH_DIGITS]
         );
         Err(problem::invalid("policy", reason))
+    }
+}
+
+/// Lets a keyspace that gets a three-way plugin merge at write, unless the change says otherwise.
+pub(super) fn merge_at_write_by_default(change: &mut Change) {
+    // Whoever configures write-back expects siblings to be stored.
+    if change.write_back_delay_ms.is_none() {
+        change.merge_at_write.get_or_insert(true);
     }
 }
 

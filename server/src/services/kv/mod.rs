@@ -6,6 +6,7 @@ mod admit;
 mod frames;
 mod pipeline;
 mod quota;
+pub(crate) mod retries;
 mod watch_bases;
 mod watch_deltas;
 
@@ -32,6 +33,7 @@ use merganser_proto::v1::{
 };
 use prost::Message;
 use quota::Quota;
+use retries::RetryAge;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::oneshot;
@@ -59,15 +61,23 @@ pub(super) struct Headers {
     /// When the call's message had arrived, which is before its rights are checked.
     at: Instant,
     deadline: Option<Deadline>,
+    /// Set if the caller's gRPC library has sent these writes before.
+    retry: Option<RetryAge>,
     /// Whether the client tries another node when it is refused.
     pub(super) fails_over: bool,
 }
 
 impl Headers {
+    /// Returns these headers for the requests of a stream.
+    fn of_stream(self) -> Headers {
+        Headers { deadline: self.deadline.map(Deadline::of_stream), ..self }
+    }
+
     pub(super) fn of<T>(call: &Call<T>) -> Result<Headers, Status> {
         let deadline = call.extensions().get().copied();
+        let retry = call.extensions().get().copied();
         let fails_over = call.metadata().contains_key(metadata::FAILOVER);
-        Ok(Headers { requester: Requester::of(call)?, at: Instant::now(), deadline, fails_over })
+        Ok(Headers { requester: Requester::of(call)?, at: Instant::now(), deadline, retry, fails_over })
     }
 }
 
@@ -85,7 +95,7 @@ impl KvService {
     pub(crate) fn new(shared: Shared, config: &Config, seed: [u8; 32]) -> KvService {
         let pipelined_max = config.limits.pipelined as usize;
         let batch_reply_bytes = (config.limits.batch_reply_mb << 20) as usize;
-        let ids = Arc::new(RequestIds::new(seed, Arc::clone(&shared.directory.finalized)));
+        let ids = Arc::new(RequestIds::new(seed));
         let watches =
             Quota::new("limits.watches_per_user", config.limits.watches_per_user, quota::RESERVED_WATCHES);
         let feeds = Quota::new("limits.feeds_per_user", config.limits.feeds_per_user, quota::RESERVED_FEEDS);
@@ -111,6 +121,15 @@ impl KvService {
         }
     }
 
+    /// Prepares a request, and marks a write if its call is a retry.
+    fn marked(&self, mut request: Request, headers: &Headers, arrival: Arrival) -> Result<Request, Problem> {
+        self.prepare(&mut request, headers, arrival);
+        match headers.retry {
+            Some(age) => age.mark(request, &self.shared.directory),
+            None => Ok(request),
+        }
+    }
+
     /// Returns the size limit for the reply to a batch.
     fn batch_reply_bytes<T>(&self, call: &Call<T>) -> Result<usize, Status> {
         let Some(given) = call.metadata().get(metadata::MAX_REPLY_BYTES) else {
@@ -128,11 +147,11 @@ impl KvService {
         headers: &Headers,
         request: Result<Request, Problem>,
     ) -> Result<Outcome, Status> {
-        let mut request = match request {
-            Ok(request) => request,
-            Err(problem) => return Ok(Outcome::Failed(problem)),
-        };
-        self.prepare(&mut request, headers, self.shared.clock.now());
+        let mut request =
+            match request.and_then(|request| self.marked(request, headers, self.shared.clock.now())) {
+                Ok(request) => request,
+                Err(problem) => return Ok(Outcome::Failed(problem)),
+            };
         let limits = self.shared.throttle.limit(&mut request);
         let asked =
             self.shared.driver.request(request, headers.at, headers.requester.trace, headers.fails_over);
@@ -243,8 +262,7 @@ impl KvService {
         let (arrival, trace) = (self.shared.clock.now(), headers.requester.trace);
         let asked: Vec<_> = items
             .map(|item| {
-                item.map(|mut request| {
-                    self.prepare(&mut request, headers, arrival);
+                item.and_then(|request| self.marked(request, headers, arrival)).map(|request| {
                     let (reply, outcome) = oneshot::channel();
                     self.shared.driver.send_request(
                         request,
@@ -373,7 +391,7 @@ impl Kv for KvService {
             .await?
         {
             Outcome::Changes(reply) => Ok(Response::new(convert::changed(reply, &self.shared.directory))),
-            // The usual advice, a lower consistency level, does not apply.
+            // The usual advice, to write without a condition, does not apply.
             Outcome::Failed(failure @ Problem::NotEnoughReplicas { needed, reachable, .. }) => {
                 let message = format!(
                     "not enough replicas: {needed} needed, {reachable} reachable; a listing needs every node of \
@@ -436,6 +454,9 @@ impl Kv for KvService {
         let item = |outcome| {
             let outcome = match self.answer(outcome) {
                 Answer::Write(reply) => write_outcome::Outcome::Reply(reply),
+                Answer::Problem(problem) if headers.retry.is_some() => {
+                    write_outcome::Outcome::Problem(retries::of_all_attempts(problem))
+                }
                 Answer::Problem(problem) => write_outcome::Outcome::Problem(problem),
                 answer => return Err(unexpected(answer)),
             };

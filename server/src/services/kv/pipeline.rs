@@ -46,7 +46,7 @@ pub(super) fn run(kv: KvService, headers: Headers, requests: Streaming<PipelineR
     let (outcomes, replies) = mpsc::unbounded_channel();
     let (failed, failure) = oneshot::channel();
     let slots = Arc::new(Semaphore::new(kv.pipelined_max));
-    let reader = read(kv.clone(), headers, requests, outcomes, Arc::clone(&slots));
+    let reader = read(kv.clone(), headers.of_stream(), requests, outcomes, Arc::clone(&slots));
     tokio::spawn(async move {
         if let Err(status) = reader.await {
             let _ = failed.send(status);

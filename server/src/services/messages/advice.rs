@@ -7,6 +7,9 @@ use merganser_proto::v1::problem::{Detail, Effect, Retry};
 use tonic::Code;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
+/// Trailer: how long a gRPC library waits before its own retry. A negative number forbids the retry.
+pub(crate) const PUSHBACK_MS: &str = "grpc-retry-pushback-ms";
+
 /// The advice for one failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Advice {
@@ -94,10 +97,19 @@ impl Advice {
         }
         if let Some(ms) = self.retry_after_ms {
             trailers.insert(metadata::RETRY_AFTER_MS, ms.into());
+            trailers.insert(PUSHBACK_MS, ms.into());
+        }
+        if self.retry == Retry::No {
+            trailers.insert(PUSHBACK_MS, MetadataValue::from_static("-1"));
         }
         trailers
     }
 }
+
+#[cfg(test)]
+#[expect(dead_code, reason = "only the table of failures concerns a node")]
+#[path = "../../../../tests/conformance/tables.rs"]
+mod tables;
 
 #[cfg(test)]
 mod tests {
@@ -123,6 +135,17 @@ mod tests {
         }
     }
 
+    /// The clients are tested with this table.
+    #[test]
+    fn the_conformance_table_has_the_advice_that_a_node_gives() {
+        for (name, failure) in tables::failures() {
+            let is_from_node = failure["retry"].is_string() && failure["detail"] != "future";
+            let Some(problem) = tables::problem(&failure).filter(|_| is_from_node) else { continue };
+            let advice = Advice::of(Code::from(problem.code as i32), problem.detail.as_ref());
+            assert_eq!((advice.effect, advice.retry), (problem.effect(), problem.retry()), "{name}");
+        }
+    }
+
     #[test]
     fn the_trailers_repeat_the_advice() {
         let overloaded = Detail::Overloaded(v1::Overloaded { retry_after_ms: 50 });
@@ -132,15 +155,16 @@ mod tests {
         let forgotten = Detail::Uncertain(v1::Uncertain { cause, ..Default::default() });
         let change = Detail::Uncertain(v1::Uncertain { change: "7".into(), ..Default::default() });
         for (code, detail, expected) in [
-            (Code::ResourceExhausted, Some(overloaded), ["overloaded", "none", "other_node", "50"]),
-            (Code::DeadlineExceeded, Some(change), ["uncertain", "unknown", "no", ""]),
-            (Code::FailedPrecondition, Some(slow), ["unresolved", "none", "same_node", ""]),
-            (Code::DeadlineExceeded, Some(forgotten), ["uncertain", "unknown", "no", ""]),
-            (Code::Internal, None, ["", "unknown", "other_node", ""]),
-            (Code::AlreadyExists, None, ["", "none", "no", ""]),
+            (Code::ResourceExhausted, Some(overloaded), ["overloaded", "none", "other_node", "50", "50"]),
+            (Code::DeadlineExceeded, Some(change), ["uncertain", "unknown", "no", "", "-1"]),
+            (Code::FailedPrecondition, Some(slow), ["unresolved", "none", "same_node", "", ""]),
+            (Code::DeadlineExceeded, Some(forgotten), ["uncertain", "unknown", "no", "", "-1"]),
+            (Code::Internal, None, ["", "unknown", "other_node", "", ""]),
+            (Code::AlreadyExists, None, ["", "none", "no", "", "-1"]),
         ] {
             let trailers = Advice::of(code, detail.as_ref()).trailers();
-            let names = [metadata::PROBLEM, metadata::EFFECT, metadata::RETRY, metadata::RETRY_AFTER_MS];
+            let names =
+                [metadata::PROBLEM, metadata::EFFECT, metadata::RETRY, metadata::RETRY_AFTER_MS, PUSHBACK_MS];
             assert_eq!(names.map(|name| trailers.get(name).map_or("", |it| it.to_str().unwrap())), expected);
         }
     }

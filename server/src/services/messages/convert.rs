@@ -10,13 +10,13 @@ use bytes::Bytes;
 use merganser_core::base::id::{ActorId, Dot};
 use merganser_core::base::key::{self, SortRange};
 use merganser_core::base::uptime::Uptime;
-use merganser_core::model::catalog::{KeyspaceEntry, Policy, Protocol};
+use merganser_core::model::catalog::{KeyspaceEntry, Policy};
 use merganser_core::model::plugin::{MergeReport, PatchFormat};
 use merganser_core::model::request::{
     Acks, ApplyOptions, Basis, Changes, ChangesReply, Counts, GetReply, Item, Level, LoneValues,
     MergeOptions, Operation, OutcomeReply, Piece, Presence, Problem, QueryReply, Request, ResetCause,
-    Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, UnresolvedCause, UpdateRun, Want,
-    Watch, WatchReply, WriteEffect, WriteId, WriteReply,
+    Resolution, Scan, ScanReply, Segment, Session, Show, SiblingView, Sloppiness, UnresolvedCause, UpdateRun,
+    Want, Watch, WatchReply, WriteEffect, WriteId, WriteReply,
 };
 use merganser_core::model::version::{Ballot, Context, Stamp};
 use merganser_core::protocol::event::Durability;
@@ -56,7 +56,13 @@ pub(crate) fn get(get: v1::GetRequest) -> Result<Request, Problem> {
     };
     let operation = Operation::Get { want, at_least: get.at_least };
     let key = whole_key(get.key, &get.sort_key)?;
-    request(get.keyspace, key, get.read, "read", (get.timeout_ms, None, 0), operation)
+    let request = request(get.keyspace, key, get.read, "read", (get.timeout_ms, None, 0), operation)?;
+    Ok(Request { session: session(get.session), ..request })
+}
+
+fn session(session: Option<v1::Session>) -> Option<Box<Session>> {
+    let v1::Session { contexts, primary_copies } = session?;
+    (!contexts.is_empty()).then(|| Box::new(Session { contexts, primary_copies }))
 }
 
 fn check_unless_removed(unless_removed: bool, context: &Bytes) -> Result<(), Problem> {
@@ -97,6 +103,7 @@ pub(crate) fn put(put: v1::PutRequest, ids: &UserIds<'_>) -> Result<Request, Pro
             can_send_base: put.can_send_base,
             refuse_overlap: put.refuse_overlap,
             patch: None,
+            has_test: false,
             update,
         },
     };
@@ -115,19 +122,23 @@ pub(crate) fn patch(patch: v1::PatchRequest, ids: &UserIds<'_>) -> Result<Reques
             return Err(invalid("format", "must be FORMAT_MERGE_PATCH or FORMAT_JSON_PATCH"));
         }
     };
+    let has_test = format == PatchFormat::JsonPatch && crate::node::resolve::patch::has_test(&patch.patch);
+    let basis = basis(patch.context, false, patch.if_unchanged_since, false)?;
+    // A context says all that the patch follows.
+    let session = session(patch.session).filter(|_| basis == Basis::Unsaid);
     let operation = Operation::Put {
-        basis: basis(patch.context, false, patch.if_unchanged_since, false)?,
+        basis,
         request_id: ids.of(&patch.request_id)?,
         content_type: Some(Bytes::from_static(b"application/json")),
         value: patch.patch,
         ttl_ms: patch.ttl_ms,
         base: patch.base,
-        merge: MergeOptions { patch: Some(format), ..MergeOptions::default() },
+        merge: MergeOptions { patch: Some(format), has_test, ..MergeOptions::default() },
     };
     let times = (patch.timeout_ms, patch.until, patch.retry_of_ms_ago);
     let key = whole_key(patch.key, &patch.sort_key)?;
     let request = request(patch.keyspace, key, patch.write, "write", times, operation)?;
-    Ok(Request { may_be_retry: patch.may_be_retry, ..request })
+    Ok(Request { may_be_retry: patch.may_be_retry, session, ..request })
 }
 
 pub(crate) fn delete(delete: v1::DeleteRequest, ids: &UserIds<'_>) -> Result<Request, Problem> {
@@ -170,7 +181,8 @@ pub(crate) fn query(query: v1::QueryRequest) -> Result<Request, Problem> {
     at_least.extend((!query.context.is_empty()).then_some(query.context));
     let operation = Operation::Query { path: query.path, at_least };
     let key = whole_key(query.key, &query.sort_key)?;
-    request(query.keyspace, key, query.read, "read", (query.timeout_ms, None, 0), operation)
+    let request = request(query.keyspace, key, query.read, "read", (query.timeout_ms, None, 0), operation)?;
+    Ok(Request { session: session(query.session), ..request })
 }
 
 pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
@@ -314,13 +326,15 @@ pub(crate) fn request(
         until,
         retry_of_ms_ago,
         may_be_retry: false,
+        lead_ms: None,
         store_by_ms,
+        entry: None,
+        session: None,
         operation,
     })
 }
 
-/// Returns what a write is based on. Nodes of earlier releases see a conditional write as having no basis,
-/// and refuse it.
+/// Returns what a write is based on.
 fn basis(context: Bytes, blind: bool, unchanged_since: Bytes, absent: bool) -> Result<Basis, Problem> {
     match (!context.is_empty(), blind, !unchanged_since.is_empty(), absent) {
         (false, false, false, false) => Ok(Basis::Unsaid),
@@ -369,8 +383,7 @@ fn state(presence: Presence) -> i32 {
 pub(crate) fn got(reply: GetReply, directory: &Directory) -> v1::GetReply {
     let acks = Some(acks(&reply.acks, directory));
     let reply = got_of(reply);
-    let accepts_reruns = reply.merges_at_write && directory.finalized.get() >= Protocol::V10;
-    v1::GetReply { acks, accepts_reruns, ..reply }
+    v1::GetReply { acks, accepts_reruns: reply.merges_at_write, ..reply }
 }
 
 /// Converts a get reply, leaving out the replicas that answered.
@@ -433,7 +446,7 @@ pub(crate) fn content_type(bytes: Option<Bytes>) -> String {
 fn resolution(from: Resolution) -> v1::Resolution {
     use resolution::Kind;
     let mut merge_report = None;
-    let mut cause = UnresolvedCause::Unspecified;
+    let mut cause = v1::unresolved::Cause::Unspecified;
     let (kind, reason, plugin) = match from {
         Resolution::NoneNeeded => (Kind::NoneNeeded, String::new(), None),
         Resolution::Siblings => (Kind::Siblings, String::new(), None),
@@ -442,7 +455,7 @@ fn resolution(from: Resolution) -> v1::Resolution {
             (Kind::Resolved, String::new(), Some((plugin, epoch)))
         }
         Resolution::Unresolved { cause: found, reason, plugin, epoch } => {
-            cause = found;
+            cause = unresolved_cause(found);
             (Kind::Unresolved, reason, Some((plugin, epoch)))
         }
     };
@@ -452,7 +465,7 @@ fn resolution(from: Resolution) -> v1::Resolution {
         plugin_hash: plugin.map_or_else(Bytes::new, |(hash, _)| Bytes::copy_from_slice(&hash.0)),
         policy_epoch: plugin.map_or(0, |(_, epoch)| epoch),
         report: merge_report,
-        cause: unresolved_cause(cause).into(),
+        cause: cause.into(),
     }
 }
 
@@ -463,7 +476,6 @@ pub(crate) fn report(MergeReport { discarded, coincided, is_unknown }: MergeRepo
 pub(super) fn unresolved_cause(cause: UnresolvedCause) -> v1::unresolved::Cause {
     use v1::unresolved::Cause;
     match cause {
-        UnresolvedCause::Unspecified => Cause::Unspecified,
         UnresolvedCause::Failed | UnresolvedCause::Compiling => Cause::Failed,
         UnresolvedCause::TimedOut => Cause::TimedOut,
         UnresolvedCause::Pending => Cause::Pending,
@@ -491,8 +503,16 @@ pub(crate) fn wrote(reply: WriteReply, directory: &Directory) -> v1::WriteReply 
         siblings: reply.siblings,
         unvalidated: reply.unvalidated.unwrap_or_default(),
         missed_read_quorum: reply.missed_read_quorum,
+        primary_copies: primary_copies(&reply.acks, directory),
         durability: Some(durability(reply.durability).into()),
     }
+}
+
+/// Counts the primaries in this datacenter that have acknowledged a write.
+fn primary_copies(acks: &Acks, directory: &Directory) -> u32 {
+    let primaries = acks.replicas.iter().copied().filter(|node| !acks.fallbacks.contains(node));
+    // During a membership change, the list has the replicas of two quorums.
+    (directory.count_local(primaries) as u32).min(acks.needed)
 }
 
 pub(crate) fn durability(durability: Durability) -> v1::Durability {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use merganser_core::model::catalog::Right;
 use merganser_core::model::storage_key;
 use merganser_core::protocol::admin::AdminRequest;
-use merganser_plugin_host::{PluginHash, built_in};
+use merganser_plugin_host::{PluginHash, find_embedded};
 use merganser_proto::v1::{DownloadPluginRequest, FileChunk, GetPluginInputRequest};
 use tonic::{Code, Status};
 
@@ -36,7 +36,7 @@ pub(super) async fn module(
         requester.must(Right::Publish, "")?;
     }
     let (hash, db) = (view.entry.hash, shared.db.clone());
-    if let Some(plugin) = built_in().iter().find(|plugin| plugin.hash == PluginHash(hash.0)) {
+    if let Some(plugin) = find_embedded(PluginHash(hash.0)) {
         return chunk(plugin.wasm, request.offset);
     }
     let read = tokio::task::spawn_blocking(move || db.get(&storage_key::module(hash)));

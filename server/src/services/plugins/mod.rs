@@ -15,10 +15,10 @@ use crate::services::timing::transfer_time;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use law_check::Checked;
-use merganser_core::model::catalog::{Protocol, Right};
+use merganser_core::model::catalog::Right;
 use merganser_core::model::plugin::{LawCheck, LawOutcome, World};
-use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest, PluginView};
-use merganser_plugin_host::{BUDGET_MAX, PluginHash};
+use merganser_core::protocol::admin::{AdminReply, AdminRequest, PluginView};
+use merganser_plugin_host::PluginHash;
 use merganser_proto::v1::plugins_server::Plugins;
 use merganser_proto::v1::{self, UploadReply, UploadRequest, upload_request::Part};
 use serde_json::json;
@@ -56,14 +56,6 @@ struct Upload<'a> {
     name: String,
     module: Bytes,
     _permit: SemaphorePermit<'a>,
-}
-
-/// Returns the error for a module that nodes of an earlier release lack, or would run differently.
-pub(crate) fn needs_protocol(what: &str, protocol: u32) -> Status {
-    problem::admin_status(AdminProblem::Refused(format!(
-        "{what} needs protocol {protocol}; once all nodes are upgraded and none will be rolled back, run `merganser \
-         cluster finalize`"
-    )))
 }
 
 impl PluginsService {
@@ -117,12 +109,6 @@ impl PluginsService {
                 _ => {
                     let Checked { law_check, staged } =
                         law_check::check(Arc::clone(&shared.host), module.clone()).await?;
-                    // Earlier nodes would give the plugin less fuel, and fail on states that the others accept.
-                    if staged.loaded().description.budget > BUDGET_MAX
-                        && shared.coming_protocol().await? < Protocol::V9
-                    {
-                        return Err(needs_protocol(&format!("a budget above {BUDGET_MAX}"), Protocol::V9.0));
-                    }
                     (Some(law_check), Some(staged))
                 }
             };

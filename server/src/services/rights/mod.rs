@@ -16,6 +16,15 @@ use tonic::codegen::http::{HeaderMap, Version};
 const WATCHES: [&str; 2] = ["merganser.v1.Kv/Watch", "merganser.v1.Kv/Changes"];
 const RETRY_AFTER_MS: u32 = 100;
 
+/// Returns whether a call to `method` (`/package.Service/Method`) needs a right that allows changes.
+pub(crate) fn may_change(method: &str) -> bool {
+    match table::row(method) {
+        None | Some((_, Needs::Nothing | Needs::Principal)) => false,
+        Some((_, Needs::Right(right))) => right != Right::Metrics,
+        Some((_, Needs::InKeyspace(rights))) => rights != [Right::Read],
+    }
+}
+
 impl Requester {
     /// Like [`Requester::may`], but returns a status that fails the whole call.
     pub(crate) fn must(&self, right: Right, keyspace: &str) -> Result<(), Status> {

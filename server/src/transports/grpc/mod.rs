@@ -9,6 +9,7 @@
 
 pub(crate) mod deadline;
 mod guard;
+mod retries;
 mod single_message;
 mod size_limits;
 mod statuses;

@@ -1,8 +1,9 @@
 //! The outermost layer of the gRPC services: every failure leaves in a form that a stock client can read.
 //!
 //! A status gets the plain trailers of [`Advice`] and is made to fit the client's limit on metadata; a larger one would reach the
-//! application as `RESOURCE_EXHAUSTED`.
+//! application as `RESOURCE_EXHAUSTED`. The failure of a retry also covers the attempts that the application has not seen.
 
+use super::retries;
 use crate::services::messages::advice::Advice;
 use crate::services::messages::{problem, shorten};
 use merganser_proto::{metadata, v1};
@@ -49,10 +50,20 @@ where
         self.0.poll_ready(cx)
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let agent = request.headers().get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
         let is_tonic = agent.is_some_and(|agent| agent.contains("tonic/"));
         let bytes_max = if is_tonic { TONIC_STATUS_BYTES_MAX } else { STATUS_BYTES_MAX };
+        if retries::is_retried_change(&request) {
+            let admitted = retries::admit(&mut request).map(|()| self.0.call(request));
+            return Box::pin(async move {
+                let response = match admitted {
+                    Ok(response) => response.await?,
+                    Err(refusal) => refusal.into_http(),
+                };
+                Ok(readable(retries::conclude(response), bytes_max))
+            });
+        }
         let response = self.0.call(request);
         Box::pin(async move { Ok(readable(response.await?, bytes_max)) })
     }

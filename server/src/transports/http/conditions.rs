@@ -24,8 +24,8 @@ const INVALID_CONTEXT: &[u8] = &[0];
 pub(super) const IF_MATCH: &Param = &header(
     "If-Match",
     Kind::Tags,
-    "`ETag`s of this key, or `*` for any value. The request fails with 412 if the key has none of them. This \
-     is exact in an atomic keyspace, and elsewhere only without failures.",
+    "`ETag`s of this key, or `*` for any value. The request fails with 412 if the key has none of them. A \
+     write then needs a majority of the key's primaries.",
 );
 pub(super) const IF_NONE_MATCH: &Param = &header(
     "If-None-Match",

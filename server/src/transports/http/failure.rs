@@ -43,7 +43,7 @@ pub(super) const REFUSALS: [Refusal; 9] = [
 /// The fields of `Problem` that the body lacks. It has `status` and `detail` instead, and never omits a context.
 pub(super) const OMITTED_FIELDS: [&str; 3] = ["code", "message", "context_omitted"];
 const CONTEXT_REQUIRED: &str = "the write must say what it replaces: send the `Merganser-Context` or `If-Match` \
-    header with the context of a read, or `If-None-Match: *` for a new key, or add `?blind`";
+    header with the context of a read, or `If-None-Match: *` for a new key. A put can instead add `?blind`";
 
 /// Returns the status of a refusal, which changed nothing and is not worth retrying.
 pub(super) fn refusal((name, _): Refusal, message: impl Into<String>) -> Status {

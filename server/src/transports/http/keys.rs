@@ -80,8 +80,8 @@ pub(super) const EXPIRES_AT: &Param = &query(
 pub(super) const RETRY_OF: &Param = &query(
     "retry_of_ms_ago",
     Kind::I64,
-    "For a retry: how long ago the first attempt was sent. In an `lww` keyspace, later writes then still win. \
-     Atomic keys and replicated types need it to rule out a second effect. 0 marks a first attempt.",
+    "Once an attempt has had an unknown outcome: how long ago the first was sent, and otherwise 0. It rules out a \
+     second effect. If the key may have forgotten the first attempt, the retry ends as uncertain.",
 );
 pub(super) const CONTEXT: &Param =
     &header("Merganser-Context", Kind::Hex, "The context of the read or write that this write is based on.");
@@ -264,6 +264,7 @@ async fn get(kv: &KvService, Call { head, args, .. }: Call) -> Result<Response<B
         want: want.into(),
         timeout_ms: args.small(TIMEOUT),
         at_least: args.all(AT_LEAST).collect(),
+        session: None,
     };
     let reply = kv.get_whole(service_request(head, request)).await?;
     require_found(reply.state(), &reply.context, reply.acks.as_ref())?;
@@ -300,6 +301,7 @@ async fn query_state(kv: &KvService, Call { head, args, body }: Call) -> Result<
         timeout_ms: args.small(TIMEOUT),
         context: Bytes::new(),
         at_least: args.all(AT_LEAST).collect(),
+        session: None,
     };
     let reply = kv.query(service_request(head, request)).await?.into_inner();
     require_found(reply.state(), &reply.context, reply.acks.as_ref())?;
@@ -476,6 +478,7 @@ impl KeyWrite<'_> {
                     retry_of_ms_ago,
                     may_be_retry,
                     until: None,
+                    session: None,
                 };
                 kv.patch(service_request(head, patch)).await
             }

@@ -23,6 +23,9 @@ const WATCH_MS_MAX: u64 = 50;
 /// How much longer than the request's timeout a client waits for the reply.
 const REPLY_US: u64 = 200_000;
 
+/// A time after the end of every run.
+const NEVER_US: u64 = 1 << 60;
+
 /// What a client remembers.
 pub(super) struct Client {
     /// For each key, a context and the condition for which it stands.
@@ -51,7 +54,7 @@ pub(super) enum Task {
     Put(usize),
     /// A delete, with any condition.
     Delete(usize),
-    /// A blind delete, or a blind put that expires.
+    /// A blind delete, or a blind put that expires. If all writes are checked, a conditional delete.
     End(usize),
     /// A scan of all keys.
     Scan,
@@ -131,7 +134,22 @@ impl World {
         let (super::Atomic { keys, clients, rng, history, .. }, options) = (&mut self.atomic, &self.options);
         let is_end = matches!(task, Task::End(_));
         let is_delete = matches!(task, Task::Delete(_)) || (is_end && rng.chance(500));
+        let is_checked = options.checked_policy != 0;
+        let is_delete = is_delete || (is_end && is_checked);
         let (basis, condition) = match clients[client].contexts[key].clone() {
+            None if is_checked && is_delete => return self.begin_task(client, Task::Get(key)),
+            None if is_checked => (Basis::Absent, Condition::Absent),
+            Some((token, condition @ Condition::Revision(_)))
+                if options.checks_documents() && !is_delete && rng.chance(700) =>
+            {
+                (Basis::Context(token), condition)
+            }
+            Some((token, condition))
+                if is_checked && (is_delete || !rng.chance(options.condition_permille)) =>
+            {
+                (Basis::Unchanged(token), condition)
+            }
+            Some(_) if is_checked => (Basis::Absent, Condition::Absent),
             _ if is_end || rng.chance(options.blind_permille) => (Basis::Blind, Condition::Always),
             _ if !is_delete && rng.chance(options.condition_permille) => (Basis::Absent, Condition::Absent),
             Some((token, condition)) if rng.chance(500) => (Basis::Context(token), condition),
@@ -146,7 +164,8 @@ impl World {
         let operation = if is_delete {
             Operation::Delete { basis, request_id }
         } else {
-            let merge = MergeOptions::default();
+            let refuse_overlap = is_checked && matches!(basis, Basis::Context(_));
+            let merge = MergeOptions { refuse_overlap, ..MergeOptions::default() };
             Operation::Put { value, content_type: None, basis, request_id, ttl_ms, base: None, merge }
         };
         let request = Request::strict(ATOMIC_NAME.into(), keys[key].clone(), Level::Keyspace, operation);
@@ -175,7 +194,8 @@ impl World {
             }
             write.attempts.push(Attempt {
                 begun_us: self.now_us,
-                ended_us: until_us,
+                // Gets do not cancel the proposal of a checked write, so a later round may still choose it.
+                ended_us: if options.checked_policy == 0 { until_us } else { NEVER_US },
                 answer: Answer::Unknown,
             });
         }

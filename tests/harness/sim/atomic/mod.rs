@@ -37,7 +37,7 @@ pub(super) struct Atomic {
     pub(super) keys: Vec<Bytes>,
     pub(super) history: AtomicHistory,
     /// Whether a fault has voided the guarantee. The history is no longer checked then.
-    is_void: bool,
+    pub(super) is_void: bool,
     clients: Vec<Client>,
     /// All requests. A ticket is an index.
     sent: Vec<Sent>,

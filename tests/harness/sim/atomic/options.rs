@@ -20,6 +20,11 @@ impl Options {
         self.keyspaces & ATOMIC != 0
     }
 
+    /// Returns whether those keys are documents instead.
+    pub(in crate::sim) fn checks_documents(&self) -> bool {
+        self.checked_policy == 3
+    }
+
     /// Makes the clients use atomic keys. Most runs also change members or copies, or have datacenters or backups.
     pub(in crate::sim) fn tune_for_atomic(&mut self, rng: &mut SeededRng) {
         self.use_atomic_keys(rng);
@@ -57,6 +62,36 @@ impl Options {
         (self.keyspaces, self.watchers, self.conflict_log) = (ATOMIC | LWW, 0, 0);
     }
 
+    /// Makes the clients use checked writes and gets alone, in a keyspace that is not atomic.
+    pub(in crate::sim) fn tune_for_checked(&mut self, rng: &mut SeededRng) {
+        self.tune_for_atomic(rng);
+        self.use_checked_writes(rng);
+    }
+
+    fn use_checked_writes(&mut self, rng: &mut SeededRng) {
+        (self.checked_policy, self.ancestors) = (rng.between(1, 3), rng.between(1, 8));
+        // Expiry is no write here, and scans, watches and backups are only quorum reads.
+        (self.ttl_permille, self.scan_permille, self.backup_period_us, self.blind_permille) = (0, 0, 0, 0);
+    }
+
+    /// Makes many writes of `siblings`, resolver, `lww` or document keys conditional, and disturbs their rounds.
+    pub(in crate::sim) fn tune_for_mixed(&mut self, rng: &mut SeededRng) {
+        if rng.chance(400) {
+            self.tune_for_documents(rng);
+        } else {
+            self.keyspaces = rng.between(1, 15);
+            match rng.below(4) {
+                0 => self.tune_for_moves(rng),
+                1 => self.tune_for_datacenters(rng),
+                _ => {}
+            }
+        }
+        self.condition_permille = rng.between(300, 900);
+        if self.calm == 0 {
+            (self.round_loss_permille, self.round_delay_permille) = (rng.below(200), rng.below(100));
+        }
+    }
+
     fn use_atomic_keys(&mut self, rng: &mut SeededRng) {
         let mut sometimes = |low, high| if rng.chance(600) { rng.between(low, high) } else { 0 };
         (self.round_loss_permille, self.round_delay_permille) = (sometimes(10, 200), sometimes(10, 200));
@@ -80,8 +115,7 @@ impl Options {
     pub(in crate::sim) fn tune_for_atomic_mutant(&mut self) {
         use Mutant::*;
         let Some(Bug::Core(
-            mutant @ (ReadsHighest | ReadsUnsynced | PromiseUnsynced | RetryWithoutMarks | ForgottenIsChanged
-            | LocalMajority),
+            mutant @ (ReadsHighest | PromiseUnsynced | RetryWithoutMarks | LocalMajority | ProposalIgnored),
         )) = self.bug
         else {
             return;
@@ -94,14 +128,11 @@ impl Options {
         self.faults = mask(&[FaultKind::FalseLinkDown, FaultKind::Partition, FaultKind::Kill]);
         (self.anti_entropy_period_ms, self.forget_ms, self.operator_period_us) = (2_000, 0, 0);
         (self.disk_full_permille, self.abandon_permille, self.retry_permille) = (0, 200, 800);
-        match mutant {
-            ForgottenIsChanged => {
-                // Other writes succeed between an abandoned attempt and its retry.
-                (self.retry_window_ms, self.clients, self.think_us_max) = (1, 4, 200_000);
-                (self.round_loss_permille, self.round_delay_permille, self.abandon_permille) = (0, 0, 400);
-            }
-            LocalMajority => self.place_in_datacenters(2, rng),
-            _ => {}
+        if mutant == ProposalIgnored {
+            self.use_checked_writes(rng);
+        }
+        if mutant == LocalMajority {
+            self.place_in_datacenters(2, rng);
         }
     }
 }

@@ -8,12 +8,13 @@ use crate::exemptions::Exemption;
 use crate::properties::{Check, Violation, c51_atomic_progress, violated};
 use crate::sim::world::{Due, World};
 use bytes::Bytes;
-use merganser_core::base::id::ClientTicket;
+use merganser_core::base::id::{ClientTicket, Dot};
 use merganser_core::base::key;
 use merganser_core::model::request::{
     GetReply, Item, Operation, Outcome, Presence, Problem, ScanReply, UncertainCause,
 };
-use merganser_core::model::version::{Ballot, KeyState, SKEW_MS_MAX};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{Ballot, CheckedDots, KeyState, SKEW_MS_MAX};
 
 /// The bit that distinguishes the tickets of these clients.
 pub(in crate::sim) const TICKET_BIT: u64 = 1 << 58;
@@ -46,7 +47,7 @@ impl World {
             (Outcome::Wrote(reply), Some(write)) => {
                 self.count("atomic write");
                 let (revision, is_delete) =
-                    (Ballot::of_dot(reply.dot), self.atomic.history.writes[write].is_delete);
+                    (self.revision(&key, reply.dot), self.atomic.history.writes[write].is_delete);
                 answer = Answer::Wrote(revision);
                 context = Some((
                     reply.context,
@@ -59,7 +60,12 @@ impl World {
                 } else {
                     "atomic condition failed"
                 });
-                answer = Answer::Changed { is_conclusive };
+                // Outside an atomic keyspace, this reply to a retry of unknown age says nothing of earlier attempts.
+                let is_timeless =
+                    self.options.checked_policy != 0 && self.atomic.sent[number].request.may_be_retry;
+                if is_conclusive || !is_timeless {
+                    answer = Answer::Changed { is_conclusive };
+                }
             }
             (Outcome::Got(reply), None) => {
                 let condition = match self.note_reply(number, Reader::Get, &key, &reply)? {
@@ -205,8 +211,17 @@ impl World {
     ) -> Result<Shown, Violation> {
         let version = reply.siblings.first().filter(|_| reply.presence == Presence::Found);
         let value =
-            version.and_then(|it| Some((it.content.as_ref()?, Some(Ballot::of_dot(*it.dots.first()?)))));
-        self.note_shown(self.atomic.sent[number].begun_us, reader, key, value, Shown::Absent)
+            version.and_then(|it| Some((it.content.as_ref()?, Some(self.revision(key, *it.dots.first()?)))));
+        // A quorum read may be stale, but still shows only what was chosen.
+        let begun_us = if self.options.checked_policy == 0 { self.atomic.sent[number].begun_us } else { 0 };
+        self.note_shown(begun_us, reader, key, value, Shown::Absent)
+    }
+
+    fn revision(&self, key: &[u8], dot: Dot) -> Ballot {
+        match self.options.checked_policy {
+            0 => Ballot::of_dot(dot),
+            _ => CheckedDots::of(&storage_key::object(self.atomic.keyspace, key)).ballot(dot),
+        }
     }
 
     /// Records the state that a backup has of a key. A backup leaves out what has expired by its own clock.

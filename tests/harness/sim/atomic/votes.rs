@@ -7,6 +7,7 @@ use crate::exemptions::Exemption;
 use crate::properties::{Check, c52_votes, violated};
 use crate::sim::network::Fate;
 use crate::sim::world::World;
+use merganser_core::base::id::Millis;
 use merganser_core::model::version::{KeyState, codec};
 use merganser_core::protocol::event::Record;
 use merganser_core::protocol::message::atomic::{AtomicMessage, Phase, Vote};
@@ -20,7 +21,10 @@ impl World {
         match (self.atomic.index_of(key), record.map(codec::state)) {
             // A repair from another datacenter is passed on with markers, which have no state.
             (Some(_), None) => Ok(()),
-            (Some(_), Some(Ok(KeyState::Atomic(_)))) if self.atomic.is_void => Ok(()),
+            (Some(_), Some(Ok(_))) if self.atomic.is_void => Ok(()),
+            (Some(key), Some(Ok(state))) if self.options.checked_policy != 0 => {
+                self.history.chains.on_state(&self.atomic.storage_key(key), &state, Millis(0))
+            }
             (Some(key), Some(Ok(KeyState::Atomic(state)))) => self.atomic.accepted.on_state(key, &state),
             (_, state) => violated("C52", format!("the atomic key {key:?} has the state {state:?}")),
         }
@@ -34,7 +38,7 @@ impl World {
         fate: &mut Fate,
     ) -> Check {
         match message {
-            AtomicMessage::Request { op, keyspace, key, phase } if *keyspace == self.atomic.keyspace => {
+            AtomicMessage::Request { op, keyspace, key, phase, .. } if *keyspace == self.atomic.keyspace => {
                 let index = self.atomic.index_of(key).expect("only clients begin the first round of a key");
                 self.atomic.phases.insert((self.machines[node].id, *op), index);
                 if let Phase::Accept(record) = phase {
@@ -45,8 +49,8 @@ impl World {
                 let key = self.atomic.phases.get(&(self.machines[peer].id, *op));
                 // A key without a record may have been collected by the same commit.
                 let stored = key.and_then(|key| self.read_now(node, &self.atomic.storage_key(*key)).ok()?);
-                if let Some(Ok(KeyState::Atomic(stored))) = stored.as_ref().map(codec::state) {
-                    c52_votes::on_vote(&self.machines[node].name, (*promised, *accepted), &stored)?;
+                if let Some(Ok(stored)) = stored.as_ref().map(codec::state) {
+                    c52_votes::on_vote(&self.machines[node].name, (*promised, *accepted), stored.ballots())?;
                 }
             }
             AtomicMessage::Vote { vote: Vote::Outbid(_), .. } => self.count("atomic round outbid"),
@@ -67,9 +71,11 @@ impl World {
 
     /// Checks the history so far for the last time, because a fault has voided the guarantee.
     pub(in crate::sim) fn void_atomic_history(&mut self) -> Check {
-        if self.options.is_atomic() && !self.atomic.is_void {
+        if !self.atomic.is_void {
             self.check_atomic_history()?;
-            Exemption::VoteForgotten.count();
+            if self.options.is_atomic() {
+                Exemption::VoteForgotten.count();
+            }
             self.atomic.is_void = true;
         }
         Ok(())

@@ -1,7 +1,6 @@
 //! Takes the place of the client and the `Backups` service: each call goes to a random node, and is retried.
 
 use super::{Stage, TICKETS, codec};
-use crate::sim::bug::Bug;
 use crate::sim::machine::EPOCH_MS;
 use bytes::Bytes;
 use merganser_backup::{Cause, ChangedPage, Cluster, Keyspace, Listed, Listing, Page, Replicas, Summary};
@@ -121,13 +120,7 @@ impl Connection<'_, '_> {
         let world = self.stage.world();
         let metadata = world.machines[node].process.as_ref()?.node.metadata();
         let settings = &metadata.catalog.keyspaces.get(&request.keyspace)?.settings;
-        match world.options.bug {
-            Some(Bug::BackupIgnoresDatacenters) => None,
-            Some(Bug::LocalBackupAtOne) if self.local.is_some() => Some(Level::LocalOne),
-            _ => {
-                metadata.layout.copies_may_differ_from_n().then(|| request.level.across_datacenters(settings))
-            }
-        }
+        metadata.layout.copies_may_differ_from_n().then(|| request.level.across_datacenters(settings))
     }
 
     pub(super) async fn send(&self, request: Request) -> Result<Outcome, Cause> {
@@ -170,6 +163,7 @@ impl Cluster for Connection<'_, '_> {
                 n,
                 w,
                 settings: (known.len() - 1).to_string(),
+                settings_version: 0,
                 plugin: None,
             })
         };

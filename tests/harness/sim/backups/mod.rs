@@ -108,23 +108,14 @@ impl Options {
 
     /// If the mutant concerns backups, enables them among siblings whose replicas miss writes.
     pub(super) fn tune_for_backup_mutant(&mut self) {
-        use Mutant::{EpochRestarts, ImportAfterOpen, RenewOnlyWhileRestoring, RestoreKeepsActor};
-        let Some(
-            Bug::Backup(_)
-            | Bug::BackupIgnoresDatacenters
-            | Bug::LocalBackupAtOne
-            | Bug::Core(EpochRestarts | ImportAfterOpen | RenewOnlyWhileRestoring | RestoreKeepsActor),
-        ) = self.bug
-        else {
+        use Mutant::{ImportAfterOpen, RestoreKeepsActor};
+        let Some(Bug::Backup(_) | Bug::Core(ImportAfterOpen | RestoreKeepsActor)) = self.bug else {
             return;
         };
         self.tune_for_backups(&mut SeededRng::new(self.seed).fork(9));
         (self.nodes, self.replicas, self.read_quorum, self.write_quorum) = (3, 3, 2, 2);
         (self.keyspaces, self.faults, self.collect_period_ms) = (1, FaultKind::Partition.bit(), 20);
         (self.ttl_permille, self.disk_full_permille) = (0, 0);
-        if let Some(Bug::BackupIgnoresDatacenters | Bug::LocalBackupAtOne) = self.bug {
-            (self.datacenters, self.nodes, self.wan_ms, self.wan_fault_period_us) = (2, 6, 20, 500_000);
-        }
     }
 }
 

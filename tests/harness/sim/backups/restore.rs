@@ -277,9 +277,7 @@ impl Stage<'_> {
                 KeyState::Causal(it) => {
                     let mut values = it.visible().filter(|(_, version)| version.content.value().is_some());
                     values.all(|(dot, version)| {
-                        let can_be_hidden =
-                            version.ancestry.as_ref().is_some_and(|ancestry| ancestry.requests.is_some());
-                        version.receipt.is_some() && !before.contains(*dot) && !can_be_hidden
+                        version.receipt.is_some() && !before.contains(*dot) && version.ancestry.is_none()
                     })
                 }
                 _ => false,

@@ -55,17 +55,7 @@ impl Options {
     /// If the run has a mutant of the change feed, creates the conditions that trigger it.
     pub(in crate::sim) fn tune_for_feed_mutant(&mut self) {
         use Mutant::*;
-        let Some(Bug::Core(
-            mutant @ (FeedReadsOneLog
-            | FeedSkipsLateEntries
-            | FeedListsFirst
-            | FeedRepeatsCopies
-            | ExpiryUnlogged
-            | LogInLaterBatch
-            | LogReadPastUnfinished
-            | LogPositionRestarts
-            | LogNotCopied),
-        )) = self.bug
+        let Some(Bug::Core(mutant @ (FeedReadsOneLog | FeedRepeatsCopies | LogPositionRestarts))) = self.bug
         else {
             return;
         };
@@ -75,12 +65,8 @@ impl Options {
         (self.faults, self.forget_ms, self.collect_period_ms, self.ttl_permille) = (0, 0, 0, 0);
         (self.anti_entropy_period_ms, self.operator_period_us) = (300, 0);
         match mutant {
-            FeedRepeatsCopies | LogNotCopied => self.replaces_disks = 1,
-            ExpiryUnlogged => {
-                (self.keyspaces, self.ttl_permille, self.ttl_ms_max, self.collect_period_ms) =
-                    (1 << 3, 600, 500, 20)
-            }
-            LogInLaterBatch | LogReadPastUnfinished | LogPositionRestarts => {
+            FeedRepeatsCopies => self.replaces_disks = 1,
+            LogPositionRestarts => {
                 // No second log makes up for the first.
                 (self.replicas, self.write_quorum, self.disk_us_max) = (1, 1, 15_000);
                 (self.faults, self.fault_period_us, self.fault_us_max) =

@@ -17,7 +17,7 @@ use merganser_client::proto::{
     Edit, Phase,
     edit::{self, Plain},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
 use std::time::Duration;
 
 /// With fewer members a lost disk may be the last copy of an acknowledged write.

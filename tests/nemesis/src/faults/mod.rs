@@ -27,7 +27,7 @@ use crate::{
 use clap::ValueEnum;
 use members::{Change, Disturbance, PHASES, Role};
 use merganser_client::proto::Phase;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
 use std::time::Duration;
 
 /// A kind of fault.

@@ -114,7 +114,7 @@ impl Operator<'_> {
 
     /// Sends one abort request to one member.
     pub(super) async fn abort(&self) -> Result<(), Error> {
-        self.admin(self.cluster.members()[0]).await?.steer(Steer::Abort).await.map(drop)
+        self.admin(self.cluster.members()[0]).await?.control_rebalance(Steer::Abort).await.map(drop)
     }
 
     /// Waits until the change is seen in `phase` or a later one, and returns that phase and the rebalancer.

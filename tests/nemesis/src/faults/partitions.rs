@@ -2,7 +2,7 @@
 
 use super::{Action, Fault, Kind};
 use crate::cluster::network::Direction;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use std::{ops::Range, time::Duration};
 
 /// Longer than a client's attempt of three seconds, so that it retries elsewhere and builds on the retry.

@@ -7,7 +7,7 @@ use super::{inflict::Nemesis, operator::Operator};
 use crate::{cluster::network, load::keyspaces::CANARY};
 use anyhow::{Context as _, ensure};
 use merganser_client::{Error, Token};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use std::{sync::atomic::Ordering, time::Duration};
 
 /// The most users that a run adds, evenly over its duration.

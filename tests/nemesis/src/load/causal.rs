@@ -5,7 +5,7 @@ use super::{Intent, Worker, context, keyspaces::Space};
 use crate::check::Kind;
 use crate::history::{Saw, WriteKind, value};
 use merganser_client::Dot;
-use rand::Rng;
+use rand::RngExt;
 
 impl Worker {
     /// Performs one random operation on a versioned key, and returns how many requests it took.

@@ -32,10 +32,15 @@ impl Space {
         self.policy == "atomic"
     }
 
+    /// Returns whether it holds counters that are incremented by checked writes.
+    pub(crate) fn is_checked(&self) -> bool {
+        self.kind == Kind::Counter && matches!(self.policy, "atomic" | "siblings" | "lww" | "json-merge")
+    }
+
     /// Returns the keyspace's weight under this kind of load.
     pub(crate) fn weight_in(&self, load: Load) -> u32 {
         match (load, self.kind) {
-            (Load::Exact, Kind::Set | Kind::Counter) if !self.is_atomic() => 1,
+            (Load::Exact, Kind::Set | Kind::Counter) if !self.is_checked() => 1,
             (Load::Exact | Load::Application, _) => 0,
             (Load::Mixed, _) => self.weight,
         }
@@ -71,9 +76,15 @@ pub(crate) const SPACES: &[Space] = &[
         hot_keys: 4,
         expires: false,
     },
-    Space { name: "atomic", policy: "atomic", kind: Kind::Counter, weight: 8, hot_keys: 0, expires: false },
+    ATOMIC,
+    Space { name: "checked-siblings", policy: "siblings", ..ATOMIC },
+    Space { name: "checked-lww", policy: "lww", ..ATOMIC },
+    Space { name: "checked-documents", policy: "json-merge", ..ATOMIC },
     CANARY,
 ];
+
+const ATOMIC: Space =
+    Space { name: "atomic", policy: "atomic", kind: Kind::Counter, weight: 8, hot_keys: 0, expires: false };
 
 /// The keyspace of the canaries: one key per second, written once and watched at every node.
 pub(crate) const CANARY: Space =

@@ -4,7 +4,7 @@ use super::{Intent, Worker, keyspaces::Space};
 use crate::history::{Saw, WriteKind};
 use crate::options::Load;
 use merganser_client::Error;
-use rand::Rng;
+use rand::RngExt;
 
 impl Worker {
     /// Performs one random operation on a set, and returns how many requests it took.

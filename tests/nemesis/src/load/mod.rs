@@ -10,9 +10,9 @@
 //! missed.
 
 pub(crate) mod application;
-mod atomic;
 pub(crate) mod canary;
 mod causal;
+mod checked;
 pub(crate) mod keyspaces;
 mod lattice;
 pub(crate) mod watchers;
@@ -28,7 +28,7 @@ use keyspaces::{SPACES, Space};
 use merganser_client::{
     Client, Context, Dot, Error, Keyspace, Quorum, State, Written, proto::ConflictLogRequest,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     sync::{
         Arc,
@@ -42,8 +42,8 @@ use tokio::time::sleep;
 const EPOCH: Duration = Duration::from_secs(30);
 /// The number of keys per keyspace in one epoch.
 const EPOCH_KEYS: u32 = 24;
-/// The number of atomic keys in one epoch: few, so that writes race.
-const ATOMIC_KEYS: u32 = 3;
+/// The number of keys with checked writes per keyspace in one epoch: few, so that writes race.
+const CHECKED_KEYS: u32 = 3;
 /// The number of keys per keyspace under `Load::Exact`.
 const EXACT_KEYS: u32 = 3;
 
@@ -76,8 +76,8 @@ pub(crate) async fn read_key(
     key: &str,
     read: Quorum,
 ) -> Result<KeyRead, Error> {
-    if space.is_atomic() {
-        return atomic::read_key(client, space, key).await;
+    if space.is_checked() {
+        return checked::read_key(client, space, key, read).await;
     }
     let keys = client.keyspace(space.name).with_read(read);
     match space.kind {
@@ -164,7 +164,7 @@ impl Worker {
         match space.kind {
             Kind::Causal | Kind::Resolved | Kind::Lww => self.versioned(space, &key).await,
             Kind::Set => self.set(space, &key).await,
-            Kind::Counter if space.is_atomic() => self.atomic(space, &key).await,
+            Kind::Counter if space.is_checked() => self.checked(space, &key).await,
             Kind::Counter => self.counter(space, &key).await,
         }
     }
@@ -180,7 +180,7 @@ impl Worker {
         if self.rng.random_bool(0.02) {
             epoch = self.rng.random_range(0..=epoch);
         }
-        let keys = if space.is_atomic() { ATOMIC_KEYS } else { EPOCH_KEYS };
+        let keys = if space.is_checked() { CHECKED_KEYS } else { EPOCH_KEYS };
         format!("{epoch}-{}", self.rng.random_range(0..keys))
     }
 

@@ -3,7 +3,8 @@ from merganser.v1 import kv_pb2 as _kv_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -51,7 +52,7 @@ class ListStatesRequest(_message.Message):
     digests_only: bool
     unthrottled: bool
     slots: SlotRange
-    def __init__(self, keyspace: _Optional[str] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., digests_only: bool = ..., unthrottled: bool = ..., slots: _Optional[_Union[SlotRange, _Mapping]] = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., digests_only: _Optional[bool] = ..., unthrottled: _Optional[bool] = ..., slots: _Optional[_Union[SlotRange, _Mapping]] = ...) -> None: ...
 
 class SlotRange(_message.Message):
     __slots__ = ("first", "last")
@@ -93,7 +94,7 @@ class ListChangedRequest(_message.Message):
     first_slot: int
     last_slot: int
     local: bool
-    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., first_slot: _Optional[int] = ..., last_slot: _Optional[int] = ..., local: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., first_slot: _Optional[int] = ..., last_slot: _Optional[int] = ..., local: _Optional[bool] = ...) -> None: ...
 
 class ListChangedReply(_message.Message):
     __slots__ = ("keys", "cursor", "more", "unknown_reason", "unknown_slots", "unavailable_slots")
@@ -109,7 +110,7 @@ class ListChangedReply(_message.Message):
     unknown_reason: str
     unknown_slots: _containers.RepeatedCompositeFieldContainer[SlotRange]
     unavailable_slots: _containers.RepeatedCompositeFieldContainer[SlotRange]
-    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., more: bool = ..., unknown_reason: _Optional[str] = ..., unknown_slots: _Optional[_Iterable[_Union[SlotRange, _Mapping]]] = ..., unavailable_slots: _Optional[_Iterable[_Union[SlotRange, _Mapping]]] = ...) -> None: ...
+    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., more: _Optional[bool] = ..., unknown_reason: _Optional[str] = ..., unknown_slots: _Optional[_Iterable[_Union[SlotRange, _Mapping]]] = ..., unavailable_slots: _Optional[_Iterable[_Union[SlotRange, _Mapping]]] = ...) -> None: ...
 
 class GetStatesRequest(_message.Message):
     __slots__ = ("keyspace", "keys", "read", "unthrottled")
@@ -121,7 +122,7 @@ class GetStatesRequest(_message.Message):
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     read: _kv_pb2.Quorum
     unthrottled: bool
-    def __init__(self, keyspace: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., unthrottled: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., unthrottled: _Optional[bool] = ...) -> None: ...
 
 class GetStatesReply(_message.Message):
     __slots__ = ("states",)
@@ -137,7 +138,7 @@ class RecordBackupRequest(_message.Message):
     id: int
     keyspaces: _containers.RepeatedScalarFieldContainer[str]
     partial: bool
-    def __init__(self, id: _Optional[int] = ..., keyspaces: _Optional[_Iterable[str]] = ..., partial: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., keyspaces: _Optional[_Iterable[str]] = ..., partial: _Optional[bool] = ...) -> None: ...
 
 class RecordBackupReply(_message.Message):
     __slots__ = ()
@@ -157,7 +158,7 @@ class BeginRestoreReply(_message.Message):
     __slots__ = ("finished",)
     FINISHED_FIELD_NUMBER: _ClassVar[int]
     finished: bool
-    def __init__(self, finished: bool = ...) -> None: ...
+    def __init__(self, finished: _Optional[bool] = ...) -> None: ...
 
 class ImportStatesRequest(_message.Message):
     __slots__ = ("keyspace", "items", "write")

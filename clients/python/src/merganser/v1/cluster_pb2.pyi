@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -47,7 +48,7 @@ class StatusReply(_message.Message):
     expected_by: str
     datacenter: str
     datacenters: _containers.RepeatedCompositeFieldContainer[DatacenterStatus]
-    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[str] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., incarnation: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., metrics: _Optional[_Iterable[_Union[Metric, _Mapping]]] = ..., insecure: bool = ..., drained: bool = ..., protocol: _Optional[int] = ..., protocol_newest: _Optional[int] = ..., chain: _Optional[_Union[Chain, _Mapping]] = ..., members: _Optional[_Union[_members_pb2.Members, _Mapping]] = ..., transfer: _Optional[_Union[_members_pb2.Transfer, _Mapping]] = ..., expected_by: _Optional[str] = ..., datacenter: _Optional[str] = ..., datacenters: _Optional[_Iterable[_Union[DatacenterStatus, _Mapping]]] = ...) -> None: ...
+    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[str] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., incarnation: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., metrics: _Optional[_Iterable[_Union[Metric, _Mapping]]] = ..., insecure: _Optional[bool] = ..., drained: _Optional[bool] = ..., protocol: _Optional[int] = ..., protocol_newest: _Optional[int] = ..., chain: _Optional[_Union[Chain, _Mapping]] = ..., members: _Optional[_Union[_members_pb2.Members, _Mapping]] = ..., transfer: _Optional[_Union[_members_pb2.Transfer, _Mapping]] = ..., expected_by: _Optional[str] = ..., datacenter: _Optional[str] = ..., datacenters: _Optional[_Iterable[_Union[DatacenterStatus, _Mapping]]] = ...) -> None: ...
 
 class DatacenterStatus(_message.Message):
     __slots__ = ("name", "members", "reachable", "round_trip_ms", "replicates", "lag_ms", "hints", "oldest_hint_ms")
@@ -67,7 +68,7 @@ class DatacenterStatus(_message.Message):
     lag_ms: int
     hints: int
     oldest_hint_ms: int
-    def __init__(self, name: _Optional[str] = ..., members: _Optional[int] = ..., reachable: _Optional[int] = ..., round_trip_ms: _Optional[int] = ..., replicates: bool = ..., lag_ms: _Optional[int] = ..., hints: _Optional[int] = ..., oldest_hint_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., members: _Optional[int] = ..., reachable: _Optional[int] = ..., round_trip_ms: _Optional[int] = ..., replicates: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., hints: _Optional[int] = ..., oldest_hint_ms: _Optional[int] = ...) -> None: ...
 
 class Chain(_message.Message):
     __slots__ = ("generation", "version", "voters", "unlisted", "forked")
@@ -93,7 +94,7 @@ class GetChangeReply(_message.Message):
     __slots__ = ("holds",)
     HOLDS_FIELD_NUMBER: _ClassVar[int]
     holds: bool
-    def __init__(self, holds: bool = ...) -> None: ...
+    def __init__(self, holds: _Optional[bool] = ...) -> None: ...
 
 class RecoverRequest(_message.Message):
     __slots__ = ("lost",)
@@ -123,7 +124,7 @@ class RenewContextKeyRequest(_message.Message):
     __slots__ = ("forget_former",)
     FORGET_FORMER_FIELD_NUMBER: _ClassVar[int]
     forget_former: bool
-    def __init__(self, forget_former: bool = ...) -> None: ...
+    def __init__(self, forget_former: _Optional[bool] = ...) -> None: ...
 
 class RenewContextKeyReply(_message.Message):
     __slots__ = ("keys", "waiting")
@@ -199,7 +200,7 @@ class NodeStatus(_message.Message):
     clock_error_ms: int
     datacenter: str
     storage: StorageStatus
-    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., share: _Optional[float] = ..., link: _Optional[_Union[NodeStatus.Link, str]] = ..., health: _Optional[_Union[NodeStatus.Health, str]] = ..., phi: _Optional[float] = ..., last_heard_ms: _Optional[int] = ..., disk: _Optional[int] = ..., boots: _Optional[int] = ..., incarnation: _Optional[int] = ..., announced_address: _Optional[str] = ..., forgotten: bool = ..., joining: bool = ..., link_refused: _Optional[str] = ..., clock_ahead_ms: _Optional[int] = ..., clock_error_ms: _Optional[int] = ..., datacenter: _Optional[str] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., share: _Optional[float] = ..., link: _Optional[_Union[NodeStatus.Link, str]] = ..., health: _Optional[_Union[NodeStatus.Health, str]] = ..., phi: _Optional[float] = ..., last_heard_ms: _Optional[int] = ..., disk: _Optional[int] = ..., boots: _Optional[int] = ..., incarnation: _Optional[int] = ..., announced_address: _Optional[str] = ..., forgotten: _Optional[bool] = ..., joining: _Optional[bool] = ..., link_refused: _Optional[str] = ..., clock_ahead_ms: _Optional[int] = ..., clock_error_ms: _Optional[int] = ..., datacenter: _Optional[str] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ...) -> None: ...
 
 class StorageStatus(_message.Message):
     __slots__ = ("full", "data_bytes", "free_bytes", "lacking_bytes", "last_backup_ms")
@@ -213,7 +214,7 @@ class StorageStatus(_message.Message):
     free_bytes: int
     lacking_bytes: int
     last_backup_ms: int
-    def __init__(self, full: bool = ..., data_bytes: _Optional[int] = ..., free_bytes: _Optional[int] = ..., lacking_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, full: _Optional[bool] = ..., data_bytes: _Optional[int] = ..., free_bytes: _Optional[int] = ..., lacking_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ...) -> None: ...
 
 class Metric(_message.Message):
     __slots__ = ("name", "help", "value")
@@ -271,7 +272,7 @@ class TopologyNode(_message.Message):
     vnodes: int
     up: bool
     seed: int
-    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., vnodes: _Optional[int] = ..., up: bool = ..., seed: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., client_address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[float] = ..., vnodes: _Optional[int] = ..., up: _Optional[bool] = ..., seed: _Optional[int] = ...) -> None: ...
 
 class TopologyKeyspace(_message.Message):
     __slots__ = ("name", "n", "id")
@@ -307,7 +308,7 @@ class HintsFor(_message.Message):
     oldest_ms: int
     dropped: int
     going_home: bool
-    def __init__(self, target: _Optional[str] = ..., count: _Optional[int] = ..., bytes: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., dropped: _Optional[int] = ..., going_home: bool = ...) -> None: ...
+    def __init__(self, target: _Optional[str] = ..., count: _Optional[int] = ..., bytes: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., dropped: _Optional[int] = ..., going_home: _Optional[bool] = ...) -> None: ...
 
 class RepairRequest(_message.Message):
     __slots__ = ()
@@ -397,7 +398,7 @@ class CollectionReply(_message.Message):
     largest_context: int
     looking_back: bool
     keyspaces: _containers.RepeatedCompositeFieldContainer[CollectionProgress]
-    def __init__(self, tombstones: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., waiting_for: _Optional[_Iterable[str]] = ..., rounds: _Optional[int] = ..., rounds_blocked: _Optional[int] = ..., confirmed: _Optional[int] = ..., collected: _Optional[int] = ..., retired: _Optional[int] = ..., refused: _Optional[int] = ..., last_round_ms: _Optional[int] = ..., graves: _Optional[int] = ..., largest_context: _Optional[int] = ..., looking_back: bool = ..., keyspaces: _Optional[_Iterable[_Union[CollectionProgress, _Mapping]]] = ...) -> None: ...
+    def __init__(self, tombstones: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., waiting_for: _Optional[_Iterable[str]] = ..., rounds: _Optional[int] = ..., rounds_blocked: _Optional[int] = ..., confirmed: _Optional[int] = ..., collected: _Optional[int] = ..., retired: _Optional[int] = ..., refused: _Optional[int] = ..., last_round_ms: _Optional[int] = ..., graves: _Optional[int] = ..., largest_context: _Optional[int] = ..., looking_back: _Optional[bool] = ..., keyspaces: _Optional[_Iterable[_Union[CollectionProgress, _Mapping]]] = ...) -> None: ...
 
 class CollectionProgress(_message.Message):
     __slots__ = ("keyspace", "slots", "tombstones")

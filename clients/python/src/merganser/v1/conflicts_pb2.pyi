@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -35,7 +36,7 @@ class KeyVersion(_message.Message):
     receipt: _kv_pb2.Receipt
     apart: str
     submitted: bool
-    def __init__(self, content: _Optional[_Union[Content, _Mapping]] = ..., dots: _Optional[_Iterable[_Union[_kv_pb2.Dot, _Mapping]]] = ..., writers: _Optional[_Iterable[str]] = ..., stamp: _Optional[_Union[_kv_pb2.Stamp, _Mapping]] = ..., expires_at_ms: _Optional[int] = ..., receipt: _Optional[_Union[_kv_pb2.Receipt, _Mapping]] = ..., apart: _Optional[str] = ..., submitted: bool = ...) -> None: ...
+    def __init__(self, content: _Optional[_Union[Content, _Mapping]] = ..., dots: _Optional[_Iterable[_Union[_kv_pb2.Dot, _Mapping]]] = ..., writers: _Optional[_Iterable[str]] = ..., stamp: _Optional[_Union[_kv_pb2.Stamp, _Mapping]] = ..., expires_at_ms: _Optional[int] = ..., receipt: _Optional[_Union[_kv_pb2.Receipt, _Mapping]] = ..., apart: _Optional[str] = ..., submitted: _Optional[bool] = ...) -> None: ...
 
 class CommonAncestor(_message.Message):
     __slots__ = ("kind", "contents")
@@ -169,7 +170,7 @@ class ReplicaCopy(_message.Message):
     versions: _containers.RepeatedScalarFieldContainer[int]
     outdated: int
     current: bool
-    def __init__(self, node: _Optional[str] = ..., error: _Optional[str] = ..., versions: _Optional[_Iterable[int]] = ..., outdated: _Optional[int] = ..., current: bool = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., error: _Optional[str] = ..., versions: _Optional[_Iterable[int]] = ..., outdated: _Optional[int] = ..., current: _Optional[bool] = ...) -> None: ...
 
 class HistoryNode(_message.Message):
     __slots__ = ("dot", "stamp", "writer", "parents", "version")
@@ -255,7 +256,7 @@ class UndoRequest(_message.Message):
     write: _kv_pb2.Quorum
     request_id: bytes
     keep_later: bool
-    def __init__(self, keyspace: _Optional[str] = ..., id: _Optional[str] = ..., input: _Optional[_Union[_kv_pb2.Dot, _Mapping]] = ..., force: bool = ..., ttl_ms: _Optional[int] = ..., write: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., keep_later: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., id: _Optional[str] = ..., input: _Optional[_Union[_kv_pb2.Dot, _Mapping]] = ..., force: _Optional[bool] = ..., ttl_ms: _Optional[int] = ..., write: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., keep_later: _Optional[bool] = ...) -> None: ...
 
 class ResolveRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_key", "context", "pick", "value", "delete", "content_type", "ttl_ms", "write", "request_id")
@@ -281,7 +282,7 @@ class ResolveRequest(_message.Message):
     ttl_ms: int
     write: _kv_pb2.Quorum
     request_id: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., pick: _Optional[_Union[_kv_pb2.Dot, _Mapping]] = ..., value: _Optional[bytes] = ..., delete: bool = ..., content_type: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., write: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., pick: _Optional[_Union[_kv_pb2.Dot, _Mapping]] = ..., value: _Optional[bytes] = ..., delete: _Optional[bool] = ..., content_type: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., write: _Optional[_Union[_kv_pb2.Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ...) -> None: ...
 
 class DryRunRequest(_message.Message):
     __slots__ = ("keyspace", "plugin", "module", "plugin_config", "plugin_budget", "page")

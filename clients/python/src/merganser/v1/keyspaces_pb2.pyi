@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -105,7 +106,7 @@ class KeyspaceSettings(_message.Message):
     copies: _containers.RepeatedCompositeFieldContainer[_members_pb2.Copies]
     merge: Merge
     change_feed_ms: int
-    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: bool = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ..., conflict_log_ms: _Optional[int] = ..., compaction: _Optional[_Union[Compaction, str]] = ..., copies: _Optional[_Iterable[_Union[_members_pb2.Copies, _Mapping]]] = ..., merge: _Optional[_Union[Merge, str]] = ..., change_feed_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, n: _Optional[int] = ..., r: _Optional[int] = ..., w: _Optional[int] = ..., policy: _Optional[str] = ..., plugin_config: _Optional[bytes] = ..., delete_semantics: _Optional[_Union[DeleteSemantics, str]] = ..., durability: _Optional[_Union[Durability, str]] = ..., siblings_max: _Optional[int] = ..., write_back_delay_ms: _Optional[int] = ..., write_back_never: _Optional[bool] = ..., quorums: _Optional[_Union[Quorums, str]] = ..., ttl_ms: _Optional[int] = ..., key_rate_max: _Optional[int] = ..., on_unvalidated: _Optional[_Union[OnUnvalidated, str]] = ..., plugin_budget: _Optional[int] = ..., ancestors: _Optional[int] = ..., conflict_log_ms: _Optional[int] = ..., compaction: _Optional[_Union[Compaction, str]] = ..., copies: _Optional[_Iterable[_Union[_members_pb2.Copies, _Mapping]]] = ..., merge: _Optional[_Union[Merge, str]] = ..., change_feed_ms: _Optional[int] = ...) -> None: ...
 
 class Keyspace(_message.Message):
     __slots__ = ("name", "settings", "policy_epoch", "plugin_hash", "prepared", "revision", "thin", "warnings", "restorable_until_ms", "former_plugins", "restoring", "previous_policy")
@@ -133,7 +134,7 @@ class Keyspace(_message.Message):
     former_plugins: _containers.RepeatedCompositeFieldContainer[FormerPlugin]
     restoring: str
     previous_policy: str
-    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., policy_epoch: _Optional[int] = ..., plugin_hash: _Optional[bytes] = ..., prepared: _Optional[_Union[Prepared, _Mapping]] = ..., revision: _Optional[str] = ..., thin: bool = ..., warnings: _Optional[_Iterable[str]] = ..., restorable_until_ms: _Optional[int] = ..., former_plugins: _Optional[_Iterable[_Union[FormerPlugin, _Mapping]]] = ..., restoring: _Optional[str] = ..., previous_policy: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., policy_epoch: _Optional[int] = ..., plugin_hash: _Optional[bytes] = ..., prepared: _Optional[_Union[Prepared, _Mapping]] = ..., revision: _Optional[str] = ..., thin: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ..., restorable_until_ms: _Optional[int] = ..., former_plugins: _Optional[_Iterable[_Union[FormerPlugin, _Mapping]]] = ..., restoring: _Optional[str] = ..., previous_policy: _Optional[str] = ...) -> None: ...
 
 class FormerPlugin(_message.Message):
     __slots__ = ("name", "hash")
@@ -159,7 +160,7 @@ class CreateKeyspaceRequest(_message.Message):
     name: str
     settings: KeyspaceSettings
     allow_unlawful_plugin: bool
-    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., allow_unlawful_plugin: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., allow_unlawful_plugin: _Optional[bool] = ...) -> None: ...
 
 class UpdateKeyspaceRequest(_message.Message):
     __slots__ = ("name", "settings", "reset", "if_revision", "force_lattice_change", "forget_former_plugins", "allow_unlawful_plugin", "rollback")
@@ -179,7 +180,7 @@ class UpdateKeyspaceRequest(_message.Message):
     forget_former_plugins: bool
     allow_unlawful_plugin: bool
     rollback: bool
-    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., reset: _Optional[_Iterable[str]] = ..., if_revision: _Optional[str] = ..., force_lattice_change: bool = ..., forget_former_plugins: bool = ..., allow_unlawful_plugin: bool = ..., rollback: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., settings: _Optional[_Union[KeyspaceSettings, _Mapping]] = ..., reset: _Optional[_Iterable[str]] = ..., if_revision: _Optional[str] = ..., force_lattice_change: _Optional[bool] = ..., forget_former_plugins: _Optional[bool] = ..., allow_unlawful_plugin: _Optional[bool] = ..., rollback: _Optional[bool] = ...) -> None: ...
 
 class GetKeyspaceRequest(_message.Message):
     __slots__ = ("name",)
@@ -193,7 +194,7 @@ class ListKeyspacesRequest(_message.Message):
     RESTORING_FIELD_NUMBER: _ClassVar[int]
     dropped: bool
     restoring: bool
-    def __init__(self, dropped: bool = ..., restoring: bool = ...) -> None: ...
+    def __init__(self, dropped: _Optional[bool] = ..., restoring: _Optional[bool] = ...) -> None: ...
 
 class DropKeyspaceRequest(_message.Message):
     __slots__ = ("name", "keep_ms", "force")
@@ -203,7 +204,7 @@ class DropKeyspaceRequest(_message.Message):
     name: str
     keep_ms: int
     force: bool
-    def __init__(self, name: _Optional[str] = ..., keep_ms: _Optional[int] = ..., force: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., keep_ms: _Optional[int] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class RestoreKeyspaceRequest(_message.Message):
     __slots__ = ("name",)
@@ -217,7 +218,7 @@ class TruncateKeyspaceRequest(_message.Message):
     FORCE_FIELD_NUMBER: _ClassVar[int]
     name: str
     force: bool
-    def __init__(self, name: _Optional[str] = ..., force: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class KeyspaceReply(_message.Message):
     __slots__ = ("keyspace",)

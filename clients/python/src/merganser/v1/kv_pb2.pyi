@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -47,7 +48,7 @@ class NowReply(_message.Message):
     heeds_store_by: bool
     disk_stalled: bool
     cancels_duplicate_operations: bool
-    def __init__(self, moment: _Optional[_Union[Moment, _Mapping]] = ..., heeds_store_by: bool = ..., disk_stalled: bool = ..., cancels_duplicate_operations: bool = ...) -> None: ...
+    def __init__(self, moment: _Optional[_Union[Moment, _Mapping]] = ..., heeds_store_by: _Optional[bool] = ..., disk_stalled: _Optional[bool] = ..., cancels_duplicate_operations: _Optional[bool] = ...) -> None: ...
 
 class Quorum(_message.Message):
     __slots__ = ("level", "replicas", "strictness")
@@ -84,7 +85,7 @@ class Quorum(_message.Message):
     def __init__(self, level: _Optional[_Union[Quorum.Level, str]] = ..., replicas: _Optional[int] = ..., strictness: _Optional[_Union[Quorum.Strictness, str]] = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "read", "want", "timeout_ms", "at_least", "sort_key")
+    __slots__ = ("keyspace", "key", "read", "want", "timeout_ms", "at_least", "sort_key", "session")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     READ_FIELD_NUMBER: _ClassVar[int]
@@ -92,6 +93,7 @@ class GetRequest(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     AT_LEAST_FIELD_NUMBER: _ClassVar[int]
     SORT_KEY_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     read: Quorum
@@ -99,7 +101,16 @@ class GetRequest(_message.Message):
     timeout_ms: int
     at_least: _containers.RepeatedScalarFieldContainer[bytes]
     sort_key: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., want: _Optional[_Union[Want, str]] = ..., timeout_ms: _Optional[int] = ..., at_least: _Optional[_Iterable[bytes]] = ..., sort_key: _Optional[bytes] = ...) -> None: ...
+    session: Session
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., want: _Optional[_Union[Want, str]] = ..., timeout_ms: _Optional[int] = ..., at_least: _Optional[_Iterable[bytes]] = ..., sort_key: _Optional[bytes] = ..., session: _Optional[_Union[Session, _Mapping]] = ...) -> None: ...
+
+class Session(_message.Message):
+    __slots__ = ("contexts", "primary_copies")
+    CONTEXTS_FIELD_NUMBER: _ClassVar[int]
+    PRIMARY_COPIES_FIELD_NUMBER: _ClassVar[int]
+    contexts: _containers.RepeatedScalarFieldContainer[bytes]
+    primary_copies: int
+    def __init__(self, contexts: _Optional[_Iterable[bytes]] = ..., primary_copies: _Optional[int] = ...) -> None: ...
 
 class Dot(_message.Message):
     __slots__ = ("actor", "counter")
@@ -137,7 +148,7 @@ class Sibling(_message.Message):
     apart: str
     context: bytes
     expires_at_ms: int
-    def __init__(self, value: _Optional[bytes] = ..., tombstone: bool = ..., dots: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ..., stamp: _Optional[_Union[Stamp, _Mapping]] = ..., content_type: _Optional[str] = ..., receipt: _Optional[_Union[Receipt, _Mapping]] = ..., apart: _Optional[str] = ..., context: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, value: _Optional[bytes] = ..., tombstone: _Optional[bool] = ..., dots: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ..., stamp: _Optional[_Union[Stamp, _Mapping]] = ..., content_type: _Optional[str] = ..., receipt: _Optional[_Union[Receipt, _Mapping]] = ..., apart: _Optional[str] = ..., context: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
 
 class Receipt(_message.Message):
     __slots__ = ("merged_from", "plugin_hash", "policy_epoch")
@@ -183,7 +194,7 @@ class MergeReport(_message.Message):
     discarded: _containers.RepeatedScalarFieldContainer[str]
     coincided: _containers.RepeatedScalarFieldContainer[str]
     unknown: bool
-    def __init__(self, discarded: _Optional[_Iterable[str]] = ..., coincided: _Optional[_Iterable[str]] = ..., unknown: bool = ...) -> None: ...
+    def __init__(self, discarded: _Optional[_Iterable[str]] = ..., coincided: _Optional[_Iterable[str]] = ..., unknown: _Optional[bool] = ...) -> None: ...
 
 class Acks(_message.Message):
     __slots__ = ("replicas", "needed", "sloppy", "stand_ins", "thin")
@@ -197,7 +208,7 @@ class Acks(_message.Message):
     sloppy: bool
     stand_ins: _containers.RepeatedScalarFieldContainer[str]
     thin: Thin
-    def __init__(self, replicas: _Optional[_Iterable[str]] = ..., needed: _Optional[int] = ..., sloppy: bool = ..., stand_ins: _Optional[_Iterable[str]] = ..., thin: _Optional[_Union[Thin, _Mapping]] = ...) -> None: ...
+    def __init__(self, replicas: _Optional[_Iterable[str]] = ..., needed: _Optional[int] = ..., sloppy: _Optional[bool] = ..., stand_ins: _Optional[_Iterable[str]] = ..., thin: _Optional[_Union[Thin, _Mapping]] = ...) -> None: ...
 
 class Thin(_message.Message):
     __slots__ = ("copies", "wanted")
@@ -231,7 +242,7 @@ class GetReply(_message.Message):
     revision: bytes
     atomic: bool
     accepts_reruns: bool
-    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: bool = ..., accepts_base: bool = ..., merges_at_write: bool = ..., revision: _Optional[bytes] = ..., atomic: bool = ..., accepts_reruns: bool = ...) -> None: ...
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., siblings: _Optional[_Iterable[_Union[Sibling, _Mapping]]] = ..., context: _Optional[bytes] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., heeds_at_least: _Optional[bool] = ..., accepts_base: _Optional[bool] = ..., merges_at_write: _Optional[bool] = ..., revision: _Optional[bytes] = ..., atomic: _Optional[bool] = ..., accepts_reruns: _Optional[bool] = ...) -> None: ...
 
 class GetFrame(_message.Message):
     __slots__ = ("header", "chunk")
@@ -243,7 +254,7 @@ class GetFrame(_message.Message):
         index: int
         bytes: bytes
         last: bool
-        def __init__(self, index: _Optional[int] = ..., bytes: _Optional[bytes] = ..., last: bool = ...) -> None: ...
+        def __init__(self, index: _Optional[int] = ..., bytes: _Optional[bytes] = ..., last: _Optional[bool] = ...) -> None: ...
     HEADER_FIELD_NUMBER: _ClassVar[int]
     CHUNK_FIELD_NUMBER: _ClassVar[int]
     header: GetReply
@@ -304,10 +315,10 @@ class PutRequest(_message.Message):
     may_be_retry: bool
     unless_removed: bool
     update_run: PutRequest.UpdateRun
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: bool = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: bool = ..., refuse_overlap: bool = ..., may_be_retry: bool = ..., unless_removed: bool = ..., update_run: _Optional[_Union[PutRequest.UpdateRun, str]] = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: _Optional[bool] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., content_type: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., if_absent: _Optional[bool] = ..., sort_key: _Optional[bytes] = ..., base: _Optional[bytes] = ..., expires_at_ms: _Optional[int] = ..., can_send_base: _Optional[bool] = ..., refuse_overlap: _Optional[bool] = ..., may_be_retry: _Optional[bool] = ..., unless_removed: _Optional[bool] = ..., update_run: _Optional[_Union[PutRequest.UpdateRun, str]] = ...) -> None: ...
 
 class PatchRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "may_be_retry")
+    __slots__ = ("keyspace", "key", "sort_key", "patch", "format", "context", "base", "ttl_ms", "if_unchanged_since", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "may_be_retry", "session")
     class Format(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         FORMAT_UNSPECIFIED: _ClassVar[PatchRequest.Format]
@@ -331,6 +342,7 @@ class PatchRequest(_message.Message):
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     RETRY_OF_MS_AGO_FIELD_NUMBER: _ClassVar[int]
     MAY_BE_RETRY_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     sort_key: bytes
@@ -346,7 +358,8 @@ class PatchRequest(_message.Message):
     until: Moment
     retry_of_ms_ago: int
     may_be_retry: bool
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., patch: _Optional[bytes] = ..., format: _Optional[_Union[PatchRequest.Format, str]] = ..., context: _Optional[bytes] = ..., base: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: bool = ...) -> None: ...
+    session: Session
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., patch: _Optional[bytes] = ..., format: _Optional[_Union[PatchRequest.Format, str]] = ..., context: _Optional[bytes] = ..., base: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ...) -> None: ...
 
 class DeleteRequest(_message.Message):
     __slots__ = ("keyspace", "key", "context", "blind", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "sort_key", "may_be_retry")
@@ -374,7 +387,7 @@ class DeleteRequest(_message.Message):
     if_unchanged_since: bytes
     sort_key: bytes
     may_be_retry: bool
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: bool = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., may_be_retry: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., context: _Optional[bytes] = ..., blind: _Optional[bool] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., may_be_retry: _Optional[bool] = ...) -> None: ...
 
 class ApplyRequest(_message.Message):
     __slots__ = ("keyspace", "key", "op", "write", "request_id", "timeout_ms", "until", "context", "sort_key", "ttl_ms", "extend_ttl", "query", "retry_of_ms_ago", "may_be_retry", "require_read_quorum", "observed", "unless_removed")
@@ -412,10 +425,10 @@ class ApplyRequest(_message.Message):
     require_read_quorum: bool
     observed: _containers.RepeatedCompositeFieldContainer[Dot]
     unless_removed: bool
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., extend_ttl: bool = ..., query: _Optional[bytes] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: bool = ..., require_read_quorum: bool = ..., observed: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ..., unless_removed: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., op: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., context: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., extend_ttl: _Optional[bool] = ..., query: _Optional[bytes] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: _Optional[bool] = ..., require_read_quorum: _Optional[bool] = ..., observed: _Optional[_Iterable[_Union[Dot, _Mapping]]] = ..., unless_removed: _Optional[bool] = ...) -> None: ...
 
 class QueryRequest(_message.Message):
-    __slots__ = ("keyspace", "key", "path", "read", "timeout_ms", "context", "at_least", "sort_key")
+    __slots__ = ("keyspace", "key", "path", "read", "timeout_ms", "context", "at_least", "sort_key", "session")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
@@ -424,6 +437,7 @@ class QueryRequest(_message.Message):
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     AT_LEAST_FIELD_NUMBER: _ClassVar[int]
     SORT_KEY_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     key: bytes
     path: bytes
@@ -432,7 +446,8 @@ class QueryRequest(_message.Message):
     context: bytes
     at_least: _containers.RepeatedScalarFieldContainer[bytes]
     sort_key: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., path: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., context: _Optional[bytes] = ..., at_least: _Optional[_Iterable[bytes]] = ..., sort_key: _Optional[bytes] = ...) -> None: ...
+    session: Session
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., path: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., context: _Optional[bytes] = ..., at_least: _Optional[_Iterable[bytes]] = ..., sort_key: _Optional[bytes] = ..., session: _Optional[_Union[Session, _Mapping]] = ...) -> None: ...
 
 class QueryReply(_message.Message):
     __slots__ = ("state", "result", "context", "acks", "resolution", "heeds_at_least", "expires_at_ms")
@@ -450,7 +465,7 @@ class QueryReply(_message.Message):
     resolution: Resolution
     heeds_at_least: bool
     expires_at_ms: int
-    def __init__(self, state: _Optional[_Union[State, str]] = ..., result: _Optional[bytes] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., heeds_at_least: bool = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, state: _Optional[_Union[State, str]] = ..., result: _Optional[bytes] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., resolution: _Optional[_Union[Resolution, _Mapping]] = ..., heeds_at_least: _Optional[bool] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_from", "sort_to", "sort_prefix", "backwards", "show", "limit", "values_bytes", "page", "read", "timeout_ms", "segments", "segment", "bare", "query")
@@ -496,7 +511,7 @@ class ScanRequest(_message.Message):
     segment: int
     bare: bool
     query: bytes
-    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_from: _Optional[bytes] = ..., sort_to: _Optional[bytes] = ..., sort_prefix: _Optional[bytes] = ..., backwards: bool = ..., show: _Optional[_Union[ScanRequest.Show, str]] = ..., limit: _Optional[int] = ..., values_bytes: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., bare: bool = ..., query: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_from: _Optional[bytes] = ..., sort_to: _Optional[bytes] = ..., sort_prefix: _Optional[bytes] = ..., backwards: _Optional[bool] = ..., show: _Optional[_Union[ScanRequest.Show, str]] = ..., limit: _Optional[int] = ..., values_bytes: _Optional[int] = ..., page: _Optional[bytes] = ..., read: _Optional[_Union[Quorum, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., bare: _Optional[bool] = ..., query: _Optional[bytes] = ...) -> None: ...
 
 class ScanReply(_message.Message):
     __slots__ = ("items", "next", "counts", "sort_from", "sort_to")
@@ -526,7 +541,7 @@ class Counts(_message.Message):
     conflicts: int
     oldest_conflict_ms: int
     approximate: bool
-    def __init__(self, keys: _Optional[int] = ..., versions: _Optional[int] = ..., value_bytes: _Optional[int] = ..., conflicts: _Optional[int] = ..., oldest_conflict_ms: _Optional[int] = ..., approximate: bool = ...) -> None: ...
+    def __init__(self, keys: _Optional[int] = ..., versions: _Optional[int] = ..., value_bytes: _Optional[int] = ..., conflicts: _Optional[int] = ..., oldest_conflict_ms: _Optional[int] = ..., approximate: _Optional[bool] = ...) -> None: ...
 
 class ScanItem(_message.Message):
     __slots__ = ("key", "sort_key", "reply", "problem", "value", "context")
@@ -586,7 +601,7 @@ class WatchReply(_message.Message):
     listing_done: bool
     more: bool
     item_delta: ItemDelta
-    def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ..., item_delta: _Optional[_Union[ItemDelta, _Mapping]] = ...) -> None: ...
+    def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: _Optional[bool] = ..., listing_done: _Optional[bool] = ..., more: _Optional[bool] = ..., item_delta: _Optional[_Union[ItemDelta, _Mapping]] = ...) -> None: ...
 
 class ItemDelta(_message.Message):
     __slots__ = ("token", "base", "data")
@@ -618,7 +633,7 @@ class ChangesRequest(_message.Message):
     timeout_ms: int
     query: bytes
     from_now: bool
-    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., query: _Optional[bytes] = ..., from_now: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., cursor: _Optional[bytes] = ..., segments: _Optional[int] = ..., segment: _Optional[int] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., query: _Optional[bytes] = ..., from_now: _Optional[bool] = ...) -> None: ...
 
 class ChangesReply(_message.Message):
     __slots__ = ("items", "cursor", "reset", "listing_done", "more", "lag_ms", "reset_reason")
@@ -636,10 +651,10 @@ class ChangesReply(_message.Message):
     more: bool
     lag_ms: int
     reset_reason: str
-    def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: bool = ..., listing_done: bool = ..., more: bool = ..., lag_ms: _Optional[int] = ..., reset_reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., reset: _Optional[bool] = ..., listing_done: _Optional[bool] = ..., more: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., reset_reason: _Optional[str] = ...) -> None: ...
 
 class WriteReply(_message.Message):
-    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision", "answer", "missed_read_quorum")
+    __slots__ = ("dot", "context", "acks", "siblings", "unvalidated", "durability", "merge", "accepts_base", "revision", "answer", "missed_read_quorum", "primary_copies")
     DOT_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -651,6 +666,7 @@ class WriteReply(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     ANSWER_FIELD_NUMBER: _ClassVar[int]
     MISSED_READ_QUORUM_FIELD_NUMBER: _ClassVar[int]
+    PRIMARY_COPIES_FIELD_NUMBER: _ClassVar[int]
     dot: Dot
     context: bytes
     acks: Acks
@@ -662,7 +678,8 @@ class WriteReply(_message.Message):
     revision: bytes
     answer: QueryAnswer
     missed_read_quorum: bool
-    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: bool = ..., revision: _Optional[bytes] = ..., answer: _Optional[_Union[QueryAnswer, _Mapping]] = ..., missed_read_quorum: bool = ...) -> None: ...
+    primary_copies: int
+    def __init__(self, dot: _Optional[_Union[Dot, _Mapping]] = ..., context: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, _Mapping]] = ..., siblings: _Optional[int] = ..., unvalidated: _Optional[str] = ..., durability: _Optional[_Union[_keyspaces_pb2.Durability, str]] = ..., merge: _Optional[_Union[WriteMerge, _Mapping]] = ..., accepts_base: _Optional[bool] = ..., revision: _Optional[bytes] = ..., answer: _Optional[_Union[QueryAnswer, _Mapping]] = ..., missed_read_quorum: _Optional[bool] = ..., primary_copies: _Optional[int] = ...) -> None: ...
 
 class QueryAnswer(_message.Message):
     __slots__ = ("state", "result", "expires_at_ms")
@@ -684,7 +701,7 @@ class WriteMerge(_message.Message):
     log_entry: str
     unlogged: bool
     duplicate: bool
-    def __init__(self, report: _Optional[_Union[MergeReport, _Mapping]] = ..., log_entry: _Optional[str] = ..., unlogged: bool = ..., duplicate: bool = ...) -> None: ...
+    def __init__(self, report: _Optional[_Union[MergeReport, _Mapping]] = ..., log_entry: _Optional[str] = ..., unlogged: _Optional[bool] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class OutcomeRequest(_message.Message):
     __slots__ = ("keyspace", "key", "sort_key", "request_id", "dot", "read", "timeout_ms")
@@ -890,7 +907,7 @@ class Problem(_message.Message):
     effect: Problem.Effect
     retry: Problem.Retry
     context_omitted: bool
-    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., not_enough_replicas: _Optional[_Union[NotEnoughReplicas, _Mapping]] = ..., uncertain: _Optional[_Union[Uncertain, _Mapping]] = ..., sibling_limit: _Optional[_Union[SiblingLimit, _Mapping]] = ..., too_large: _Optional[_Union[TooLarge, _Mapping]] = ..., invalid_value: _Optional[_Union[InvalidValue, _Mapping]] = ..., context_required: _Optional[_Union[ContextRequired, _Mapping]] = ..., invalid_context: _Optional[_Union[InvalidContext, _Mapping]] = ..., unknown_keyspace: _Optional[_Union[UnknownKeyspace, _Mapping]] = ..., overloaded: _Optional[_Union[Overloaded, _Mapping]] = ..., invalid_argument: _Optional[_Union[InvalidArgument, _Mapping]] = ..., unresolved: _Optional[_Union[Unresolved, _Mapping]] = ..., clock_skew: _Optional[_Union[ClockSkew, _Mapping]] = ..., key_too_hot: _Optional[_Union[KeyTooHot, _Mapping]] = ..., late: _Optional[_Union[Late, _Mapping]] = ..., request_id_reused: _Optional[_Union[RequestIdReused, _Mapping]] = ..., operand_limit: _Optional[_Union[OperandLimit, _Mapping]] = ..., stale: _Optional[_Union[Stale, _Mapping]] = ..., disk_full: _Optional[_Union[DiskFull, _Mapping]] = ..., not_serving: _Optional[_Union[NotServing, _Mapping]] = ..., changed: _Optional[_Union[Changed, _Mapping]] = ..., base_needed: _Optional[_Union[BaseNeeded, _Mapping]] = ..., conflict: _Optional[_Union[Conflict, _Mapping]] = ..., limit_reached: _Optional[_Union[LimitReached, _Mapping]] = ..., missing_right: _Optional[_Union[MissingRight, _Mapping]] = ..., effect: _Optional[_Union[Problem.Effect, str]] = ..., retry: _Optional[_Union[Problem.Retry, str]] = ..., context_omitted: bool = ...) -> None: ...
+    def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., not_enough_replicas: _Optional[_Union[NotEnoughReplicas, _Mapping]] = ..., uncertain: _Optional[_Union[Uncertain, _Mapping]] = ..., sibling_limit: _Optional[_Union[SiblingLimit, _Mapping]] = ..., too_large: _Optional[_Union[TooLarge, _Mapping]] = ..., invalid_value: _Optional[_Union[InvalidValue, _Mapping]] = ..., context_required: _Optional[_Union[ContextRequired, _Mapping]] = ..., invalid_context: _Optional[_Union[InvalidContext, _Mapping]] = ..., unknown_keyspace: _Optional[_Union[UnknownKeyspace, _Mapping]] = ..., overloaded: _Optional[_Union[Overloaded, _Mapping]] = ..., invalid_argument: _Optional[_Union[InvalidArgument, _Mapping]] = ..., unresolved: _Optional[_Union[Unresolved, _Mapping]] = ..., clock_skew: _Optional[_Union[ClockSkew, _Mapping]] = ..., key_too_hot: _Optional[_Union[KeyTooHot, _Mapping]] = ..., late: _Optional[_Union[Late, _Mapping]] = ..., request_id_reused: _Optional[_Union[RequestIdReused, _Mapping]] = ..., operand_limit: _Optional[_Union[OperandLimit, _Mapping]] = ..., stale: _Optional[_Union[Stale, _Mapping]] = ..., disk_full: _Optional[_Union[DiskFull, _Mapping]] = ..., not_serving: _Optional[_Union[NotServing, _Mapping]] = ..., changed: _Optional[_Union[Changed, _Mapping]] = ..., base_needed: _Optional[_Union[BaseNeeded, _Mapping]] = ..., conflict: _Optional[_Union[Conflict, _Mapping]] = ..., limit_reached: _Optional[_Union[LimitReached, _Mapping]] = ..., missing_right: _Optional[_Union[MissingRight, _Mapping]] = ..., effect: _Optional[_Union[Problem.Effect, str]] = ..., retry: _Optional[_Union[Problem.Retry, str]] = ..., context_omitted: _Optional[bool] = ...) -> None: ...
 
 class NotEnoughReplicas(_message.Message):
     __slots__ = ("needed", "reachable", "refilling", "of_voters")
@@ -902,7 +919,7 @@ class NotEnoughReplicas(_message.Message):
     reachable: int
     refilling: int
     of_voters: bool
-    def __init__(self, needed: _Optional[int] = ..., reachable: _Optional[int] = ..., refilling: _Optional[int] = ..., of_voters: bool = ...) -> None: ...
+    def __init__(self, needed: _Optional[int] = ..., reachable: _Optional[int] = ..., refilling: _Optional[int] = ..., of_voters: _Optional[bool] = ...) -> None: ...
 
 class Uncertain(_message.Message):
     __slots__ = ("dot", "acks", "context", "change", "cause")
@@ -996,7 +1013,7 @@ class Changed(_message.Message):
     CONCLUSIVE_FIELD_NUMBER: _ClassVar[int]
     context: bytes
     conclusive: bool
-    def __init__(self, context: _Optional[bytes] = ..., conclusive: bool = ...) -> None: ...
+    def __init__(self, context: _Optional[bytes] = ..., conclusive: _Optional[bool] = ...) -> None: ...
 
 class DiskFull(_message.Message):
     __slots__ = ("node",)

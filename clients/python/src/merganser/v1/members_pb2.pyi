@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -56,7 +57,7 @@ class InviteRequest(_message.Message):
     certificates: Certificates
     again: bool
     datacenter: str
-    def __init__(self, name: _Optional[str] = ..., zone: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., certificates: _Optional[_Union[Certificates, _Mapping]] = ..., again: bool = ..., datacenter: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., zone: _Optional[str] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., certificates: _Optional[_Union[Certificates, _Mapping]] = ..., again: _Optional[bool] = ..., datacenter: _Optional[str] = ...) -> None: ...
 
 class InviteReply(_message.Message):
     __slots__ = ("invited_at", "token")
@@ -157,7 +158,7 @@ class PreviewRequest(_message.Message):
     edits: _containers.RepeatedCompositeFieldContainer[Edit]
     queue: bool
     recovery: bool
-    def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., queue: bool = ..., recovery: bool = ...) -> None: ...
+    def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., queue: _Optional[bool] = ..., recovery: _Optional[bool] = ...) -> None: ...
 
 class PreviewReply(_message.Message):
     __slots__ = ("plan", "edits", "copies", "shares", "flows", "voters", "awaited", "away", "thin", "copies_in_one_zone", "lost_share", "behind", "keyspaces", "lost", "risks", "running_change", "dropped")
@@ -214,7 +215,7 @@ class KeyspaceRisk(_message.Message):
     lost_share: float
     stranded_share: float
     unsent_writes: bool
-    def __init__(self, keyspace: _Optional[str] = ..., lost_share: _Optional[float] = ..., stranded_share: _Optional[float] = ..., unsent_writes: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., lost_share: _Optional[float] = ..., stranded_share: _Optional[float] = ..., unsent_writes: _Optional[bool] = ...) -> None: ...
 
 class CopiesChange(_message.Message):
     __slots__ = ("keyspace", "before", "after", "r", "w")
@@ -257,7 +258,7 @@ class CommitRequest(_message.Message):
     edits: _containers.RepeatedCompositeFieldContainer[Edit]
     plan: str
     queue: bool
-    def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., plan: _Optional[str] = ..., queue: bool = ...) -> None: ...
+    def __init__(self, edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., plan: _Optional[str] = ..., queue: _Optional[bool] = ...) -> None: ...
 
 class CommitReply(_message.Message):
     __slots__ = ("members",)
@@ -309,7 +310,7 @@ class Members(_message.Message):
     queued: _containers.RepeatedCompositeFieldContainer[Move]
     removal_edits: _containers.RepeatedScalarFieldContainer[str]
     blocked_by_lost: bool
-    def __init__(self, invited: _Optional[_Iterable[str]] = ..., candidates: _Optional[_Iterable[str]] = ..., lost: _Optional[_Iterable[str]] = ..., moving: _Optional[_Union[Move, _Mapping]] = ..., involved: _Optional[_Iterable[str]] = ..., ended: _Optional[_Iterable[_Union[Move, _Mapping]]] = ..., queued: _Optional[_Iterable[_Union[Move, _Mapping]]] = ..., removal_edits: _Optional[_Iterable[str]] = ..., blocked_by_lost: bool = ...) -> None: ...
+    def __init__(self, invited: _Optional[_Iterable[str]] = ..., candidates: _Optional[_Iterable[str]] = ..., lost: _Optional[_Iterable[str]] = ..., moving: _Optional[_Union[Move, _Mapping]] = ..., involved: _Optional[_Iterable[str]] = ..., ended: _Optional[_Iterable[_Union[Move, _Mapping]]] = ..., queued: _Optional[_Iterable[_Union[Move, _Mapping]]] = ..., removal_edits: _Optional[_Iterable[str]] = ..., blocked_by_lost: _Optional[bool] = ...) -> None: ...
 
 class Move(_message.Message):
     __slots__ = ("plan", "summary", "phase", "paused", "aborted", "began_ms", "since_ms", "refusal", "arrived_share", "arc_share")
@@ -333,7 +334,7 @@ class Move(_message.Message):
     refusal: str
     arrived_share: float
     arc_share: float
-    def __init__(self, plan: _Optional[str] = ..., summary: _Optional[str] = ..., phase: _Optional[_Union[Phase, str]] = ..., paused: bool = ..., aborted: bool = ..., began_ms: _Optional[int] = ..., since_ms: _Optional[int] = ..., refusal: _Optional[str] = ..., arrived_share: _Optional[float] = ..., arc_share: _Optional[float] = ...) -> None: ...
+    def __init__(self, plan: _Optional[str] = ..., summary: _Optional[str] = ..., phase: _Optional[_Union[Phase, str]] = ..., paused: _Optional[bool] = ..., aborted: _Optional[bool] = ..., began_ms: _Optional[int] = ..., since_ms: _Optional[int] = ..., refusal: _Optional[str] = ..., arrived_share: _Optional[float] = ..., arc_share: _Optional[float] = ...) -> None: ...
 
 class Transfer(_message.Message):
     __slots__ = ("done", "progress", "keys_sent", "bytes_sent", "idle_ms", "waits_for", "unreported", "stored_bytes", "bytes_per_s_max", "bytes_per_s", "left_ms", "last_error")
@@ -361,4 +362,4 @@ class Transfer(_message.Message):
     bytes_per_s: int
     left_ms: int
     last_error: str
-    def __init__(self, done: bool = ..., progress: _Optional[float] = ..., keys_sent: _Optional[int] = ..., bytes_sent: _Optional[int] = ..., idle_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unreported: _Optional[_Iterable[str]] = ..., stored_bytes: _Optional[int] = ..., bytes_per_s_max: _Optional[int] = ..., bytes_per_s: _Optional[int] = ..., left_ms: _Optional[int] = ..., last_error: _Optional[str] = ...) -> None: ...
+    def __init__(self, done: _Optional[bool] = ..., progress: _Optional[float] = ..., keys_sent: _Optional[int] = ..., bytes_sent: _Optional[int] = ..., idle_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unreported: _Optional[_Iterable[str]] = ..., stored_bytes: _Optional[int] = ..., bytes_per_s_max: _Optional[int] = ..., bytes_per_s: _Optional[int] = ..., left_ms: _Optional[int] = ..., last_error: _Optional[str] = ...) -> None: ...

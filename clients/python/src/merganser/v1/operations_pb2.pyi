@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -20,7 +21,7 @@ class DrainReply(_message.Message):
     hints: int
     hints_for: _containers.RepeatedScalarFieldContainer[str]
     done: bool
-    def __init__(self, requests: _Optional[int] = ..., hints: _Optional[int] = ..., hints_for: _Optional[_Iterable[str]] = ..., done: bool = ...) -> None: ...
+    def __init__(self, requests: _Optional[int] = ..., hints: _Optional[int] = ..., hints_for: _Optional[_Iterable[str]] = ..., done: _Optional[bool] = ...) -> None: ...
 
 class ResumeRequest(_message.Message):
     __slots__ = ()
@@ -58,7 +59,7 @@ class WorkReply(_message.Message):
     damaged_pieces: int
     damage: _containers.RepeatedCompositeFieldContainer[DamagedPiece]
     table_bytes: int
-    def __init__(self, done: _Optional[int] = ..., total: _Optional[int] = ..., ended: bool = ..., damaged_pieces: _Optional[int] = ..., damage: _Optional[_Iterable[_Union[DamagedPiece, _Mapping]]] = ..., table_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, done: _Optional[int] = ..., total: _Optional[int] = ..., ended: _Optional[bool] = ..., damaged_pieces: _Optional[int] = ..., damage: _Optional[_Iterable[_Union[DamagedPiece, _Mapping]]] = ..., table_bytes: _Optional[int] = ...) -> None: ...
 
 class DamagedPiece(_message.Message):
     __slots__ = ("table", "offset", "what")
@@ -90,7 +91,7 @@ class Setting(_message.Message):
     value: str
     origin: str
     is_default: bool
-    def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ..., origin: _Optional[str] = ..., is_default: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ..., origin: _Optional[str] = ..., is_default: _Optional[bool] = ...) -> None: ...
 
 class SetConfigRequest(_message.Message):
     __slots__ = ("key", "value")
@@ -154,7 +155,7 @@ class RepairNowReply(_message.Message):
     keys_sent: int
     away: _containers.RepeatedScalarFieldContainer[str]
     done: bool
-    def __init__(self, proven: _Optional[int] = ..., total: _Optional[int] = ..., keys_sent: _Optional[int] = ..., away: _Optional[_Iterable[str]] = ..., done: bool = ...) -> None: ...
+    def __init__(self, proven: _Optional[int] = ..., total: _Optional[int] = ..., keys_sent: _Optional[int] = ..., away: _Optional[_Iterable[str]] = ..., done: _Optional[bool] = ...) -> None: ...
 
 class RearmPluginRequest(_message.Message):
     __slots__ = ("keyspace",)

@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -41,7 +42,7 @@ class Plugin(_message.Message):
     keyspaces: _containers.RepeatedScalarFieldContainer[str]
     former_keyspaces: _containers.RepeatedScalarFieldContainer[str]
     law_check: LawCheck
-    def __init__(self, hash: _Optional[bytes] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., summary: _Optional[str] = ..., world: _Optional[_Union[World, str]] = ..., size_bytes: _Optional[int] = ..., built_in: bool = ..., keyspaces: _Optional[_Iterable[str]] = ..., former_keyspaces: _Optional[_Iterable[str]] = ..., law_check: _Optional[_Union[LawCheck, _Mapping]] = ...) -> None: ...
+    def __init__(self, hash: _Optional[bytes] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., summary: _Optional[str] = ..., world: _Optional[_Union[World, str]] = ..., size_bytes: _Optional[int] = ..., built_in: _Optional[bool] = ..., keyspaces: _Optional[_Iterable[str]] = ..., former_keyspaces: _Optional[_Iterable[str]] = ..., law_check: _Optional[_Union[LawCheck, _Mapping]] = ...) -> None: ...
 
 class LawCheck(_message.Message):
     __slots__ = ("outcome", "report")
@@ -181,7 +182,7 @@ class PluginStats(_message.Message):
     fuel: int
     micros: int
     suspended: bool
-    def __init__(self, keyspace: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., calls: _Optional[int] = ..., failures: _Optional[int] = ..., fuel: _Optional[int] = ..., micros: _Optional[int] = ..., suspended: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., plugin_hash: _Optional[bytes] = ..., calls: _Optional[int] = ..., failures: _Optional[int] = ..., fuel: _Optional[int] = ..., micros: _Optional[int] = ..., suspended: _Optional[bool] = ...) -> None: ...
 
 class GetPluginInputRequest(_message.Message):
     __slots__ = ("id", "offset")

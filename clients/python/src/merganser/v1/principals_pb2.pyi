@@ -1,7 +1,8 @@
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -33,7 +34,7 @@ class AddPrincipalRequest(_message.Message):
     rights: _containers.RepeatedScalarFieldContainer[str]
     without_token: bool
     expires_in_ms: int
-    def __init__(self, name: _Optional[str] = ..., rights: _Optional[_Iterable[str]] = ..., without_token: bool = ..., expires_in_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., rights: _Optional[_Iterable[str]] = ..., without_token: _Optional[bool] = ..., expires_in_ms: _Optional[int] = ...) -> None: ...
 
 class UpdatePrincipalRequest(_message.Message):
     __slots__ = ("name", "grant", "revoke")
@@ -99,4 +100,4 @@ class WhoAmIReply(_message.Message):
     open: bool
     principal: Principal
     certificate_of: str
-    def __init__(self, open: bool = ..., principal: _Optional[_Union[Principal, _Mapping]] = ..., certificate_of: _Optional[str] = ...) -> None: ...
+    def __init__(self, open: _Optional[bool] = ..., principal: _Optional[_Union[Principal, _Mapping]] = ..., certificate_of: _Optional[str] = ...) -> None: ...

@@ -1,7 +1,7 @@
 //! Tests of how long a silence must be to count as a failure.
 
 use super::*;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 const THRESHOLDS: Thresholds = Thresholds { period_ms: 250, phi_suspect: 5.0, phi_down: 8.0 };
 

@@ -4,7 +4,7 @@
 //! determines the identity at startup, and `own_disk` handles the other members' reports about it.
 
 use super::{Action, BootInfo, Membership, Task};
-use crate::base::id::{ActorId, Dot};
+use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::mutant::mutant;
 use crate::model::boot;
 use crate::model::version::Ballot;
@@ -23,12 +23,15 @@ pub(crate) struct RunningIdentity {
     writing: Option<boot::Identity>,
     /// Keys with a write that waits for a dot.
     held: BTreeSet<Bytes>,
+    /// What [`boot::Identity::last_removed`] was when this process started.
+    removed_before_start: Option<Millis>,
 }
 
 impl RunningIdentity {
     /// Wraps an identity that the server has already synced.
     pub(crate) fn new(identity: boot::Identity) -> RunningIdentity {
-        RunningIdentity { durable: identity.clone(), now: identity, writing: None, held: BTreeSet::new() }
+        let (durable, removed_before_start) = (identity.clone(), identity.last_removed);
+        RunningIdentity { durable, now: identity, writing: None, held: BTreeSet::new(), removed_before_start }
     }
 
     pub(crate) fn now(&self) -> &boot::Identity {
@@ -104,6 +107,16 @@ impl Membership {
     /// [`boot::Identity::collected`].
     pub(crate) fn record_collected(&mut self, counter: u64) {
         self.identity.now.collected = self.identity.now.collected.max(counter);
+    }
+
+    /// Records that a key with a write from this time may be collected. It is durable with the next tick.
+    pub(crate) fn record_removal(&mut self, written_at: Millis) {
+        self.identity.now.last_removed = self.identity.now.last_removed.max(Some(written_at));
+    }
+
+    /// Returns the time of the latest write of any key that an earlier process collected, whose GC markers are lost.
+    pub(crate) fn collected_before_start(&self) -> Option<Millis> {
+        self.identity.removed_before_start
     }
 
     /// Returns the ballot at or below which this node refuses to vote on any atomic key (R24).

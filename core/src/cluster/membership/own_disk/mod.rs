@@ -153,7 +153,7 @@ impl Membership {
         let is_lost = self.lost.get(&self.own.node) == Some(&self.identity.now().disk);
         if let Some(outdated) = &self.join_state.outdated {
             DiskVerdict::GivenUp(outdated.reason)
-        } else if is_lost && !mutant!(self, LostNodeVotes) {
+        } else if is_lost {
             DiskVerdict::GivenUp(RejoinReason::Forgotten)
         } else if by == 0 {
             DiskVerdict::Undisputed

@@ -1,7 +1,7 @@
-//! Checks that a plugin may be attached to a keyspace, and that the cluster's protocol supports it.
+//! Checks that a plugin may be attached to a keyspace.
 
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{Catalog, KeyspaceEntry, Policy, PreviousPolicy, Protocol, Settings};
+use crate::model::catalog::{KeyspaceEntry, Policy, PreviousPolicy, Settings};
 use crate::model::plugin::{LawCheck, LawOutcome, World};
 use crate::protocol::admin::AdminProblem;
 
@@ -61,44 +61,4 @@ pub(super) fn rolled_back(entry: &KeyspaceEntry) -> Result<Settings, AdminProble
         }));
     };
     Ok(Settings { policy, plugin_config, plugin_budget, ..entry.settings.clone() })
-}
-
-/// Refuses entries that an earlier release could not read, while nodes may still go back to one.
-pub(super) fn check_protocol(entries: &Catalog, protocol: Protocol) -> Result<(), AdminProblem> {
-    let needs_v5 = entries.keyspaces.values().any(|entry| entry.settings.ancestors > 0)
-        || entries.plugins.values().any(|entry| entry.world == World::ThreeWay);
-    let needs_v6 = entries.keyspaces.values().any(KeyspaceEntry::needs_v6);
-    let needs_v7 = entries.keyspaces.values().any(|entry| entry.settings.copies.is_some());
-    let needs_v8 = entries.keyspaces.values().any(|entry| entry.settings.merge_at_write);
-    let is_atomic = entries.keyspaces.values().any(|entry| entry.settings.policy == Policy::Atomic);
-    let has_feed = entries.keyspaces.values().any(|entry| entry.settings.change_feed_ms.is_some());
-    let has_expiring_lattice = entries
-        .keyspaces
-        .values()
-        .any(|entry| matches!(entry.settings.policy, Policy::Lattice(_)) && entry.settings.ttl_ms.is_some());
-    let lacking = if needs_v7 && protocol < Protocol::V7 {
-        "datacenters need protocol 7"
-    } else if needs_v5 && protocol < Protocol::V5 {
-        "ancestors and three-way plugins need protocol 5"
-    } else if needs_v6 && protocol < Protocol::V6 {
-        "conflict logs, leveled compaction and restores need protocol 6"
-    } else if needs_v8 && protocol < Protocol::V8 {
-        "merging at write needs protocol 8"
-    } else if is_atomic && protocol < Protocol::V8 {
-        "atomic keyspaces need protocol 8"
-    } else if has_expiring_lattice && protocol < Protocol::V8 {
-        "expiry in a lattice keyspace needs protocol 8"
-    } else if has_feed && protocol < Protocol::V8 {
-        "a change feed needs protocol 8"
-    } else {
-        return Ok(());
-    };
-    Err(needs_finalization(lacking))
-}
-
-/// Returns the refusal of a feature that the finalized protocol lacks.
-pub(in crate::cluster::metadata) fn needs_finalization(lacking: &str) -> AdminProblem {
-    AdminProblem::Refused(format!(
-        "{lacking}; once all nodes are upgraded and none will be rolled back, run `merganser cluster finalize`"
-    ))
 }

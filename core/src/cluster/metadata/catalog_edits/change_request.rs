@@ -3,7 +3,7 @@
 //! Planning a request yields either a [`Plan`] with the entries to write, or the reason for a refusal. A
 //! request is planned again whenever the metadata changes before its decree is chosen.
 
-use super::attaching::{check_protocol, rolled_back};
+use super::attaching::rolled_back;
 use crate::base::id::{KeyspaceId, Millis, NodeId, PluginHash};
 use crate::base::mutant::mutant;
 use crate::base::ring::{PlanVersion, RingArc};
@@ -101,8 +101,10 @@ pub(in crate::cluster::metadata) enum ChangeRequest {
     },
     /// Automatic: bars the disk of a member that was offline for too long.
     Forget,
-    /// Automatic: adds this node's legacy catalog entries to the metadata log.
+    /// Automatic: adds the entries of this node's migrated catalog to the metadata log.
     Inherit,
+    /// Automatic: brings the catalog of an earlier release up to date.
+    Migrate,
     /// Automatic: lists this node's disk, so that its votes count.
     Admit,
     /// Automatic: raises the plan, because this node may have lost votes. The number identifies the latest loss.
@@ -150,24 +152,14 @@ impl MetadataService {
                 self.check_laws(settings, *allow_unlawful_plugin)?;
                 self.plan_creation(config, name, settings.clone(), *at, revision)
             }
-            ChangeRequest::Update { name, change, seen } => {
-                self.plan_update(config, name, change, *seen, revision)
-            }
+            ChangeRequest::Update { name, change, seen } => self.plan_update(name, change, *seen, revision),
             ChangeRequest::Drop { name, until, .. } => self.plan_drop(name, *until, revision),
             ChangeRequest::Restore { name, at } => self.plan_restoration(name, *at, revision),
             ChangeRequest::Truncate { name, .. } => self.plan_truncation(name, revision),
             ChangeRequest::Push { hash, name, facts, law_check } => {
-                let law_check = law_check.as_ref().filter(|_| protocol >= Protocol::V5);
-                self.plan_push(*hash, name, facts, law_check, protocol, revision)
+                self.plan_push(*hash, name, facts, law_check.as_ref(), protocol, revision)
             }
             ChangeRequest::Remove { plugin } => self.plan_removal(plugin, revision),
-            ChangeRequest::Principal { .. }
-                if founding.is_none() && self.catalog().cluster_settings.is_none() =>
-            {
-                let reason = "older releases cannot read users and rights; once no node will be rolled back, run \
-                    `merganser cluster finalize`";
-                Err(AdminProblem::Refused(reason.to_owned()))
-            }
             ChangeRequest::Principal { name, change } => self.plan_principal(name, change, revision),
             ChangeRequest::Finalize => self.plan_finalization(config, membership, revision),
             ChangeRequest::RenewContextKey { forget_former } => {
@@ -187,12 +179,14 @@ impl MetadataService {
             ChangeRequest::BeginQueued(digest) => self.plan_queued(membership, *digest, now),
             ChangeRequest::Forget => self.plan_forgetting(config, membership, now),
             ChangeRequest::Inherit => Ok(self.plan_inheritance(membership)),
+            ChangeRequest::Migrate => self.plan_migration(config, membership, revision),
             ChangeRequest::Admit => Ok(self.plan_admission(config, membership)),
             ChangeRequest::Fence(_) => Ok(self.plan_fence(membership, revision.counter)),
             ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
         self.plan_settled_copies(config, &mut plan, revision);
-        check_protocol(&plan.entries, protocol.max(plan.entries.protocol()))?;
+        let planned = plan.entries.finalized().unwrap_or(protocol);
+        plan.entries.keyspaces.values_mut().for_each(|entry| self.attach_current_modules(entry, planned));
         self.plan_change_feeds(&mut plan.entries, revision);
         self.plan_conflict_logs(&mut plan.entries, revision)?;
         if plan.entries != Catalog::default() {
@@ -212,10 +206,9 @@ impl MetadataService {
         Ok(plan)
     }
 
-    /// Chooses the id of a new keyspace. Older releases only read ids that are derived from names.
+    /// Chooses the id of a new keyspace.
     pub(in crate::cluster::metadata) fn new_id(&self, name: &str, revision: Revision) -> KeyspaceId {
-        let is_read = self.catalog().protocol() >= Protocol::V4;
-        self.catalog().new_id(name, revision, if is_read { self.metadata().head.generation } else { 1 })
+        self.catalog().new_id(name, revision, self.metadata().head.generation)
     }
 
     fn plan_creation(
@@ -251,15 +244,13 @@ impl MetadataService {
             CATALOG_BYTES_MAX,
         )?;
         let name = name.to_owned();
-        let restored = settings.restore.as_ref().filter(|_| !mutant!(config, EpochRestarts));
-        let epoch = restored.map_or(1, |restore| restore.epoch);
+        let epoch = settings.restore.as_ref().map_or(1, |restore| restore.epoch);
         let entry = KeyspaceEntry { id, name, settings, epoch, former: Vec::new(), previous: None, revision };
         Ok(of_keyspace(entry))
     }
 
     fn plan_update(
         &self,
-        config: &Config,
         name: &str,
         change: &Change,
         seen: Option<Revision>,
@@ -273,9 +264,6 @@ impl MetadataService {
         let before = &entry.settings;
         check_same_copies(name, before, change)?;
         let mut settings = change.apply(if change.rollback { rolled_back(&entry)? } else { before.clone() });
-        if mutant!(config, SetMovesPin) {
-            settings.policy = self.pinned_anew(settings.policy);
-        }
         if change.ancestors.is_none() && settings.ancestors == 0 && self.is_three_way(&settings.policy) {
             settings.ancestors = ANCESTORS_DEFAULT;
         }
@@ -318,8 +306,7 @@ impl MetadataService {
         } else {
             Some(PreviousPolicy { policy, plugin_config, plugin_budget })
         };
-        let previous =
-            previous.filter(|_| !change.forget_former_plugins && self.catalog().protocol() >= Protocol::V6);
+        let previous = previous.filter(|_| !change.forget_former_plugins);
         Ok(of_keyspace(KeyspaceEntry { settings, epoch, former, previous, revision, ..entry }))
     }
 
@@ -336,7 +323,7 @@ impl MetadataService {
             .map_err(|reason| AdminProblem::InvalidArgument { field: "name", reason })?;
         // A plugin that was pushed before a release took its name for a built-in one keeps that name.
         let is_pushed = self.catalog().live_plugins().any(|plugin| plugin.name == name);
-        if self.built_in.iter().any(|plugin| (plugin.name == name && !is_pushed) || plugin.hash == hash) {
+        if self.built_in.embedded().any(|plugin| (plugin.name == name && !is_pushed) || plugin.hash == hash) {
             let reason = format!("{name:?} is built in; push yours under another name");
             return Err(AdminProblem::Refused(reason));
         }
@@ -436,16 +423,6 @@ impl MetadataService {
         unused.sort_by_key(|plugin| plugin.revision.counter);
         let named = |plugin: &&PluginEntry| format!("{} ({})", &plugin.hash.to_string()[..12], plugin.name);
         unused.iter().take(UNUSED_NAMED_MAX).map(named).collect()
-    }
-
-    /// Pins the policy to the module that its plugin name points to now. Only a mutant does this.
-    fn pinned_anew(&self, mut policy: Policy) -> Policy {
-        if let Policy::Resolver(plugin) | Policy::Lattice(plugin) = &mut policy
-            && let Ok(named) = self.plugin(&plugin.name)
-        {
-            plugin.hash = named.hash;
-        }
-        policy
     }
 }
 

@@ -1,7 +1,7 @@
 //! Changes to the cluster-wide settings: protocol finalization and rotation of context keys.
 //!
 //! - The first change to an empty catalog finalizes the cluster automatically, because there is no data yet
-//!   that an older release would have to read.
+//!   that the previous release would have to read. So does the `migration` of an older catalog.
 //! - Explicit finalization requires every member to speak the newest protocol and to vote. It cannot be
 //!   undone.
 //! - A new context key starts to sign once all members know it. Tokens signed with the two previous keys
@@ -9,6 +9,7 @@
 
 use super::change_request::Plan;
 use super::conflict_logs::start_conflict_logs;
+use super::migration::mark_lossy_plugins;
 use crate::base::id::NodeId;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
@@ -20,24 +21,17 @@ use crate::model::version::TokenSigner;
 use crate::protocol::admin::{AdminProblem, ClusterSettingsView};
 
 impl MetadataService {
-    /// Returns the settings that a cluster's first change also stores. Returns `None` while a node of an
-    /// older release is connected, so that the catalog stays readable for it.
+    /// Returns the settings that a cluster's first change also stores.
     pub(in crate::cluster::metadata) fn initial_cluster_settings(
         &self,
         config: &Config,
         membership: &Membership,
         revision: Revision,
     ) -> Option<ClusterSettings> {
-        let speaks_newest = |node| {
-            self.protocol_of(config, membership, node).is_some_and(|protocol| protocol >= Protocol::NEWEST)
-        };
-        let founds = *self.catalog() == Catalog::default()
-            && self.inherited.is_none()
-            && config.protocol == Protocol::NEWEST
-            && membership.linked().all(speaks_newest);
+        let founds = *self.catalog() == Catalog::default() && self.inherited.is_none();
         founds.then(|| ClusterSettings {
             revision,
-            protocol: Protocol::NEWEST,
+            protocol: common_protocol(config, membership),
             context_keys: vec![self.new_context_key(config, 1, revision)],
         })
     }
@@ -71,17 +65,27 @@ impl MetadataService {
             let reason = format!("every node must be up and speak protocol {newest}; {todo} first");
             return Err(AdminProblem::Refused(reason));
         }
-        // Keep the former keys, so that existing tokens still verify once the key no longer depends on the
-        // cluster secret.
-        let former = known.map_or_else(
-            || vec![ContextKey::of_secret(&config.cluster_secret)],
-            |known| known.context_keys.clone(),
-        );
         let electorate =
             if !mutant!(config, FinalizesTooEarly) { Electorate::Everybody } else { Electorate::Majority };
-        let mut plan = self.plan_cluster_settings(config, Protocol::NEWEST, former, revision);
-        start_conflict_logs(self.catalog(), &mut plan.entries, revision);
-        Ok(Plan { electorate, ..plan })
+        Ok(Plan { electorate, ..self.plan_protocol(config, Protocol::NEWEST, revision) })
+    }
+
+    /// Plans the decree that finalizes `protocol`.
+    pub(super) fn plan_protocol(&self, config: &Config, protocol: Protocol, revision: Revision) -> Plan {
+        let context_keys = match &self.catalog().cluster_settings {
+            Some(known) => known.context_keys.clone(),
+            // Existing tokens must still verify once the key no longer depends on the cluster secret.
+            None => {
+                vec![self.new_context_key(config, 1, revision), ContextKey::of_secret(&config.cluster_secret)]
+            }
+        };
+        let mut plan = of_settings(ClusterSettings { revision, protocol, context_keys });
+        if self.catalog().protocol() < Protocol::V11 && protocol >= Protocol::V11 {
+            start_conflict_logs(self.catalog(), &mut plan.entries, revision);
+            mark_lossy_plugins(self.catalog(), &mut plan.entries, revision);
+        }
+        self.add_outdated_keyspaces(&mut plan.entries, protocol, revision);
+        plan
     }
 
     pub(in crate::cluster::metadata) fn plan_context_key(
@@ -92,7 +96,7 @@ impl MetadataService {
     ) -> Result<Plan, AdminProblem> {
         let Some(known) = &self.catalog().cluster_settings else {
             let reason =
-                "there are no context keys to renew until `cluster finalize` has been run".to_owned();
+                "the cluster has no context keys yet; it creates them with its first keyspace".to_owned();
             return Err(AdminProblem::Refused(reason));
         };
         if !forget_former && known.context_keys.len() == CONTEXT_KEYS_MAX && !self.token_signer.uses_newest()
@@ -101,24 +105,11 @@ impl MetadataService {
                 them, or forget the former keys";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
-        let former = if forget_former { Vec::new() } else { known.context_keys.clone() };
-        Ok(self.plan_cluster_settings(config, known.protocol, former, revision))
-    }
-
-    fn plan_cluster_settings(
-        &self,
-        config: &Config,
-        protocol: Protocol,
-        former: Vec<ContextKey>,
-        revision: Revision,
-    ) -> Plan {
-        let known = self.catalog().cluster_settings.as_ref();
-        let latest = known.and_then(|known| known.context_keys.first()).map_or(0, |key| key.id);
+        let latest = known.context_keys.first().map_or(0, |key| key.id);
         let mut context_keys = vec![self.new_context_key(config, latest.wrapping_add(1).max(1), revision)];
-        context_keys.extend(former);
+        context_keys.extend(known.context_keys.iter().filter(|_| !forget_former));
         context_keys.truncate(CONTEXT_KEYS_MAX);
-        let cluster_settings = Some(ClusterSettings { revision, protocol, context_keys });
-        Plan::new(Catalog { cluster_settings, ..Catalog::default() })
+        Ok(of_settings(ClusterSettings { revision, protocol: known.protocol, context_keys }))
     }
 
     /// Derives a new key. It is random because `fresh_secret` is, and unique because it depends on the
@@ -170,4 +161,13 @@ impl MetadataService {
         let context_keys = cluster_settings.context_keys.iter().map(|key| key.id).collect();
         ClusterSettingsView { protocol: cluster_settings.protocol, context_keys, ready, waiting }
     }
+}
+
+fn of_settings(settings: ClusterSettings) -> Plan {
+    Plan::new(Catalog { cluster_settings: Some(settings), ..Catalog::default() })
+}
+
+/// Returns the newest protocol that this node and all connected members speak.
+pub(super) fn common_protocol(config: &Config, membership: &Membership) -> Protocol {
+    membership.linked().map(|node| membership.protocol_of(node)).fold(config.protocol, Protocol::min)
 }

@@ -4,28 +4,17 @@ use super::conflict_logs::start_conflict_logs;
 use super::keyspaces_test::{agreed, ask, create, is_done, update};
 use crate::base::id::KeyspaceId;
 use crate::model::catalog::{
-    CONFLICT_LOG_MS_DEFAULT, Catalog, Change, ClusterSettings, Grant, KeyspaceEntry, Policy, Protocol,
-    Settings,
+    CONFLICT_LOG_MS_DEFAULT, Catalog, Change, ClusterSettings, KeyspaceEntry, Policy, Protocol, Settings,
 };
+use crate::model::request::{Basis, Level, Operation, Request, Session, Want};
 use crate::model::version::Context;
-use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, ClusterSettingsView, PrincipalChange};
+use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, ClusterSettingsView};
+use crate::protocol::event::Event;
+use crate::protocol::message::Message;
 use crate::scenario::*;
 use bytes::Bytes;
 
 const FORMER: AdminRequest = AdminRequest::RenewContextKey { forget_former: false };
-
-/// Limits a node to this protocol, and reconnects its links.
-fn speaks(cluster: &mut Cluster, node: usize, protocol: Protocol) {
-    cluster.nodes[node].node_services.config.protocol = protocol;
-    let (id, boot_id) = (cluster.id(node), cluster.nodes[node].uptime().boot_id);
-    for other in (0..3).filter(|other| *other != node) {
-        cluster.link(node, other, false);
-        cluster.run();
-        assert!(cluster.nodes[other].may_link(id, boot_id, protocol).is_ok());
-        cluster.link(node, other, true);
-        cluster.run();
-    }
-}
 
 fn keyspace(name: &str) -> AdminRequest {
     create(name, Settings::new(Policy::Siblings))
@@ -68,21 +57,35 @@ fn a_new_cluster_has_a_key_for_contexts_from_its_first_change_on() {
 }
 
 #[test]
+fn a_session_is_forwarded_as_at_least_until_the_cluster_is_finalized() {
+    let mut cluster = Cluster::unfinalized();
+    cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+    let written = cluster.wrote(0, Level::One, "v", Basis::Blind);
+    let get = |at_least| Operation::Get { want: Want::Resolved, at_least };
+    let contexts = vec![written.context.clone(), "invalid".into()];
+    let session = Some(Box::new(Session { contexts, primary_copies: 1 }));
+    let request =
+        Request { session, ..Request::strict("k".into(), "key".into(), Level::One, get(Vec::new())) };
+    cluster.holds = |_, message| matches!(message, Message::Forward { .. });
+    cluster.send((cluster.index(written.acks.replicas[0]) + 1) % 3, request);
+    let Some((_, Event::Message { message: Message::Forward { request, .. }, .. })) = cluster.held.pop()
+    else {
+        panic!("nothing was forwarded")
+    };
+    assert_eq!((request.session, request.operation), (None, get(vec![written.context])));
+}
+
+#[test]
 fn as_long_as_one_node_is_older_nothing_is_kept_that_it_does_not_read() {
-    let mut cluster = Cluster::new(3);
-    speaks(&mut cluster, 2, Protocol::OLDEST);
+    let mut cluster = Cluster::unfinalized();
     assert!(is_done(&ask(&mut cluster, 0, keyspace("x"))));
     assert!(is_done(&ask(&mut cluster, 2, keyspace("y"))));
     assert_eq!(agreed(&cluster).protocol(), Protocol::OLDEST);
-    let change = PrincipalChange::Add { grants: Grant::all(), token: None, first_operator: None };
-    let principal = AdminRequest::ChangePrincipal { name: "ada".into(), change };
-    assert!(refused(ask(&mut cluster, 0, principal.clone())).contains("finalize"));
-    assert!(refused(ask(&mut cluster, 0, FORMER)).contains("finalize"));
     assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).ends_with("upgrade n2 first"));
     assert!(refused(ask(&mut cluster, 2, AdminRequest::Finalize)).ends_with("upgrade n2 first"));
 
     let before = sign(&cluster, 0);
-    speaks(&mut cluster, 2, Protocol::NEWEST);
+    cluster.speaks(2, Protocol::NEWEST);
     cluster.crash(1, true);
     assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).ends_with("start n1 first"));
     cluster.boot(1);
@@ -91,16 +94,11 @@ fn as_long_as_one_node_is_older_nothing_is_kept_that_it_does_not_read() {
         panic!("refused")
     };
     let ready = (0..3).map(|node| cluster.id(node)).collect();
-    let expected = ClusterSettingsView {
-        protocol: Protocol::NEWEST,
-        context_keys: vec![1, 0],
-        ready,
-        waiting: Vec::new(),
-    };
-    assert_eq!(view, expected);
+    let expected =
+        ClusterSettingsView { protocol: Protocol::NEWEST, context_keys: vec![1], ready, waiting: Vec::new() };
+    assert_eq!(&view, &expected);
     assert!(verifies(&cluster, &before) && verifies(&cluster, &sign(&cluster, 0)));
-    assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).contains("already"));
-    assert!(is_done(&ask(&mut cluster, 0, principal)));
+    assert_eq!(ask(&mut cluster, 0, AdminRequest::Finalize), AdminReply::ClusterSettings(expected));
 }
 
 #[test]
@@ -137,11 +135,10 @@ fn a_new_key_signs_once_every_member_knows_it() {
 
 #[test]
 fn finalization_starts_the_conflict_logs_which_can_then_be_turned_off() {
-    let mut cluster = Cluster::new(3);
-    speaks(&mut cluster, 2, Protocol::OLDEST);
+    let mut cluster = Cluster::unfinalized();
     assert!(is_done(&ask(&mut cluster, 0, keyspace("carts"))));
     assert!(is_done(&ask(&mut cluster, 0, create("cache", Settings::new(Policy::Lww)))));
-    speaks(&mut cluster, 2, Protocol::NEWEST);
+    cluster.speaks(2, Protocol::NEWEST);
     let reply = ask(&mut cluster, 0, AdminRequest::Finalize);
     assert!(matches!(reply, AdminReply::ClusterSettings(_)), "{reply:?}");
     let retention = |cluster: &Cluster, name: &str| {
@@ -167,7 +164,7 @@ fn finalization_gives_dropped_keyspaces_a_log_and_each_log_its_own_id() {
     ask(&mut cluster, 0, AdminRequest::DropKeyspace { name, keep_ms: 60_000, force: false });
 
     let mut catalog = agreed(&cluster).clone();
-    catalog.cluster_settings.as_mut().unwrap().protocol = Protocol::V10;
+    catalog.cluster_settings.as_mut().unwrap().protocol = Protocol::OLDEST;
     let (mut entries, revision) = (Catalog::default(), cluster_settings(&cluster).revision);
     start_conflict_logs(&catalog, &mut entries, revision);
     cluster.nodes[0].metadata_service.plan_conflict_logs(&mut entries, revision).unwrap();

@@ -6,9 +6,7 @@
 use super::change_request::within;
 use crate::base::id::{KeyspaceId, Millis};
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{
-    CONFLICT_LOG_MS_DEFAULT, Catalog, KEYSPACES_MAX, KeyspaceEntry, Protocol, Revision,
-};
+use crate::model::catalog::{CONFLICT_LOG_MS_DEFAULT, Catalog, KEYSPACES_MAX, KeyspaceEntry, Revision};
 use crate::model::version::Kind;
 use crate::protocol::admin::AdminProblem;
 use std::collections::BTreeSet;
@@ -67,18 +65,30 @@ impl MetadataService {
     }
 }
 
-/// Adds the keyspaces whose logs a finalization starts, including dropped ones that can be restored. One that
-/// merges at write has had a log, so its owner has declined it.
+/// Gives an entry from before logs were the default its log, and returns whether it got one. An entry that merges at
+/// write has had a log, so its owner has declined it.
+pub(super) fn start_conflict_log(entry: &mut KeyspaceEntry) -> bool {
+    let settings = &mut entry.settings;
+    let lacks_log = settings.policy.kind() == Kind::Causal
+        && settings.conflict_log_ms.is_none()
+        && !settings.merge_at_write;
+    if lacks_log {
+        settings.conflict_log_ms = Some(CONFLICT_LOG_MS_DEFAULT);
+    }
+    lacks_log
+}
+
+/// Adds the keyspaces whose logs a finalization starts, including dropped ones that can be restored.
 pub(super) fn start_conflict_logs(catalog: &Catalog, entries: &mut Catalog, revision: Revision) {
-    let lacks_log = |entry: &&KeyspaceEntry| {
-        catalog.protocol() < Protocol::V11
-            && entry.settings.policy.kind() == Kind::Causal
-            && entry.settings.conflict_log_ms.is_none()
-            && !entry.settings.merge_at_write
-    };
-    for entry in catalog.stored().filter(lacks_log) {
-        let (name, mut entry) = (entry.name.clone(), KeyspaceEntry { revision, ..entry.clone() });
-        entry.settings.conflict_log_ms = Some(CONFLICT_LOG_MS_DEFAULT);
+    for mut entry in catalog.stored().cloned() {
+        if !start_conflict_log(&mut entry) {
+            continue;
+        }
+        // Another member may have yet to propose a later revision of an inherited entry, which must still win.
+        if entry.revision.counter > 0 {
+            entry.revision = revision;
+        }
+        let name = entry.name.clone();
         if let Some(dropped) = catalog.restorable(&name, Millis(0)) {
             entries.dropped.insert(name, catalog.dropping(entry, dropped.until, revision));
         } else {

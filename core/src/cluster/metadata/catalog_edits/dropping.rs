@@ -8,12 +8,9 @@
 
 use super::change_request::{Plan, within};
 use crate::base::id::{KeyspaceId, Millis};
-use crate::base::mutant::mutant;
-use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{Catalog, DROPPED_MAX, Dropped, KeyspaceEntry, Protocol, Revision};
+use crate::model::catalog::{Catalog, DROPPED_MAX, Dropped, KeyspaceEntry, Revision};
 use crate::protocol::admin::AdminProblem;
-use crate::runtime::step::StepContext;
 
 impl MetadataService {
     /// Returns whether a keyspace's data must be purged.
@@ -29,9 +26,8 @@ impl MetadataService {
     }
 
     /// Returns the keyspaces whose data must be purged.
-    pub(crate) fn keyspaces_to_purge(&self, ctx: &StepContext, membership: &Membership) -> Vec<KeyspaceId> {
-        let by_time = self.expired(membership.wall_time(ctx.now)).take_while(|_| mutant!(ctx, DropByTime));
-        self.ids_to_purge.iter().copied().chain(by_time.map(|dropped| dropped.entry.id)).collect()
+    pub(crate) fn keyspaces_to_purge(&self) -> Vec<KeyspaceId> {
+        self.ids_to_purge.iter().copied().collect()
     }
 
     /// Returns the dropped keyspaces whose restore window has passed but whose keys are still kept.
@@ -46,15 +42,6 @@ impl MetadataService {
         Plan::new(of_dropped(ended))
     }
 
-    fn live(&self, name: &str) -> Result<KeyspaceEntry, AdminProblem> {
-        if self.catalog().protocol() < Protocol::V4 {
-            let reason = "older releases cannot read dropped keyspaces; once no node will be rolled back, run \
-                `merganser cluster finalize`";
-            return Err(AdminProblem::Refused(reason.to_owned()));
-        }
-        self.user_keyspace(name)
-    }
-
     /// Plans a drop. The keyspace can be restored before `until`.
     pub(in crate::cluster::metadata) fn plan_drop(
         &self,
@@ -64,7 +51,7 @@ impl MetadataService {
     ) -> Result<Plan, AdminProblem> {
         let catalog = self.catalog();
         // Dropping a keyspace again can shorten its restore window.
-        let entry = match self.live(name) {
+        let entry = match self.user_keyspace(name) {
             Err(problem @ AdminProblem::NotFound { .. }) => match catalog.dropped.get(name) {
                 Some(dropped) if dropped.until > until => dropped.entry.clone(),
                 _ => return Err(problem),
@@ -99,7 +86,7 @@ impl MetadataService {
         name: &str,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let mut entry = self.live(name)?;
+        let mut entry = self.user_keyspace(name)?;
         let dropped = self.catalog().dropping(entry.clone(), Millis(0), revision);
         entry.settings.restore.take_if(|restore| restore.is_complete);
         let mut entries = of_dropped([dropped]);

@@ -119,14 +119,6 @@ fn who_has_not_heard_that_a_keyspace_came_back_keeps_its_keys() {
 }
 
 #[test]
-fn a_node_that_drops_by_its_clock_loses_the_keys_of_a_keyspace_that_came_back() {
-    let (mut cluster, id) = begin();
-    cluster.nodes[2].node_services.config.mutant = Some(crate::base::mutant::Mutant::DropByTime);
-    restore_during_partition(&mut cluster);
-    assert!(!holds(&cluster, 2, id));
-}
-
-#[test]
 fn the_keys_go_when_the_time_to_restore_them_is_over() {
     let (mut cluster, id) = begin();
     assert!(is_done(&ask(&mut cluster, 0, dropping(100_000))));

@@ -1,14 +1,15 @@
-//! Merges the catalog of a migrated legacy node into the metadata log.
+//! Merges a catalog of format 1, which has no log, into the metadata log.
 //!
-//! Before the metadata log existed, catalogs spread by gossip, so two stopped nodes may each hold entries
+//! Such catalogs spread by gossip, so two stopped nodes may each hold entries
 //! that the other lacks. After `migrate`, they have the same head but their own catalogs. Each node therefore
 //! proposes one decree with its entries, and the later revision of an entry wins, as it did under gossip.
 //! Once all nodes have done so, their metadata is equal. See `docs/decisions/migration.md`.
 
 use super::change_request::Plan;
+use super::conflict_logs::start_conflict_log;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
-use crate::model::catalog::{Catalog, Revision};
+use crate::model::catalog::{Catalog, Protocol, Revision};
 use crate::model::layout::Metadata;
 use crate::model::storage_key;
 use crate::protocol::event::{Durability, WriteOp};
@@ -19,19 +20,23 @@ impl MetadataService {
         self.inherited = Some(Box::new(metadata));
     }
 
-    /// Plans the decree with this node's legacy entries. It includes entries that this node's metadata
+    /// Plans the decree with this node's inherited entries. It includes entries that this node's metadata
     /// already has, because another node's may lack them.
     pub(in crate::cluster::metadata) fn plan_inheritance(&self, membership: &Membership) -> Plan {
         let mut plan = Plan::new(Catalog::default());
         let Some(inherited) = &self.inherited else { return plan };
         let now = self.catalog();
         for (name, old) in &inherited.catalog.keyspaces {
-            let entry = match now.keyspaces.get(name) {
-                Some(current) if is_later(current.revision, old.revision) => current,
+            let mut entry = match now.keyspaces.get(name) {
+                Some(current) if is_later(current.revision, old.revision) => current.clone(),
                 None if now.dropped.contains_key(name) => continue,
-                _ => old,
+                _ => old.clone(),
             };
-            plan.entries.keyspaces.insert(name.clone(), entry.clone());
+            // A member may propose its entries after the others have finalized the cluster.
+            if entry.revision.counter == 0 && now.protocol() >= Protocol::V11 {
+                start_conflict_log(&mut entry);
+            }
+            plan.entries.keyspaces.insert(name.clone(), entry);
         }
         for (key, old) in &inherited.catalog.plugins {
             let later = now.plugins.get(key).filter(|current| is_later(current.revision, old.revision));
@@ -45,7 +50,7 @@ impl MetadataService {
         plan
     }
 
-    /// Discards the legacy metadata once its decree is chosen. If a crash undoes the removal, the node
+    /// Discards the inherited metadata once its decree is chosen. If a crash undoes the removal, the node
     /// proposes again, which changes nothing.
     pub(in crate::cluster::metadata) fn inheritance_chosen(&mut self, ctx: &mut StepContext) {
         self.inherited = None;

@@ -411,35 +411,6 @@ fn another_lattice_on_live_data_wants_to_be_forced() {
     assert_eq!(one(ask(&mut cluster, 0, update("l", forced))).entry.epoch, 2);
 }
 
-mod mutants {
-    use super::*;
-    use crate::base::mutant::Mutant;
-
-    fn with(mutant: Mutant) -> Cluster {
-        let mut cluster = Cluster::new(3);
-        cluster.nodes.iter_mut().for_each(|node| node.node_services.config.mutant = Some(mutant));
-        cluster
-    }
-
-    #[test]
-    fn a_node_that_asks_nobody_lets_both_creations_say_ok() {
-        let mut cluster = with(Mutant::BothCreatesSayOk);
-        send(&mut cluster, 0, create("x", Settings::new(Policy::Siblings)));
-        send(&mut cluster, 1, create("x", Settings::new(Policy::Lww)));
-        assert_eq!(replies(&mut cluster).iter().filter(|reply| is_done(reply)).count(), 2);
-    }
-
-    #[test]
-    fn a_set_that_looks_names_up_anew_moves_the_pin() {
-        let mut cluster = with(Mutant::SetMovesPin);
-        let old = push(&mut cluster, 0, "cart", b"v1");
-        one(ask(&mut cluster, 0, create("k", Settings::new(resolver("cart", old)))));
-        let new = push(&mut cluster, 1, "cart", b"v2");
-        let view = one(ask(&mut cluster, 2, update("k", siblings_max(11))));
-        assert_eq!(view.entry.settings.policy, resolver("cart", new));
-    }
-}
-
 #[test]
 fn a_restart_skips_no_size_check() {
     for (module, checks_size) in [(&b"merganser:lattice/size-check@1.0.0#fits"[..], true), (b"merge", false)]

@@ -3,7 +3,7 @@
 //! `operators` receives admin requests and replies once the members have applied the change. `change_request`
 //! validates a request against the current catalog and computes the entries that `consensus` then proposes.
 
-pub(super) mod attaching;
+mod attaching;
 #[cfg(test)]
 mod attaching_test;
 mod change_feeds;
@@ -18,6 +18,9 @@ mod dropping_test;
 pub(super) mod inherited;
 #[cfg(test)]
 pub(super) mod keyspaces_test;
+mod migration;
+#[cfg(test)]
+mod migration_test;
 pub(super) mod operators;
 pub(super) mod principals;
 #[cfg(test)]

@@ -176,9 +176,12 @@ impl MetadataService {
             AdminRequest::Control(steer) => {
                 return self.propose(ctx, membership, Some(ticket), ChangeRequest::Control(steer));
             }
-            AdminRequest::Finalize => {
-                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Finalize);
-            }
+            AdminRequest::Finalize => match &self.catalog().cluster_settings {
+                Some(settings) if settings.protocol == Protocol::NEWEST => {
+                    AdminReply::ClusterSettings(self.cluster_settings_view(ctx.config, membership, settings))
+                }
+                _ => return self.propose(ctx, membership, Some(ticket), ChangeRequest::Finalize),
+            },
             AdminRequest::RenewContextKey { forget_former } => {
                 return self.propose(
                     ctx,
@@ -201,6 +204,12 @@ impl MetadataService {
         law_check: Option<LawCheck>,
     ) {
         let hash = PluginHash(*blake3::hash(&module).as_bytes());
+        if let Some(current) = self.built_in.instead_of(hash, Protocol::NEWEST) {
+            let reason =
+                format!("this is an earlier module of the built-in {:?}; attach that instead", current.name);
+            let reply = AdminReply::Failed(AdminProblem::Refused(reason));
+            return ctx.effects.push(Effect::AdminReply { ticket, reply });
+        }
         let is_same = |plugin: &PluginEntry| plugin.hash == hash && (name.is_empty() || name == plugin.name);
         let is_named = self.plugins().any(&is_same);
         let means_it = |plugin: &PluginEntry| plugin.hash == hash;
@@ -214,9 +223,8 @@ impl MetadataService {
         let is_checked = |plugin: &PluginEntry| {
             plugin.built_in || plugin.law_check.as_ref().is_some_and(|old| old.is_decided() || !is_decided)
         };
-        let adds_check = law_check.is_some()
-            && self.catalog().protocol() >= Protocol::V5
-            && !self.plugins().filter(|plugin| is_same(plugin)).any(is_checked);
+        let adds_check =
+            law_check.is_some() && !self.plugins().filter(|plugin| is_same(plugin)).any(is_checked);
         if is_named && is_latest && !adds_check && self.ready.contains(&hash) {
             // The same module was already pushed under this name, and the name still means it.
             return self.wait(ctx, membership, ticket, Awaited::Plugin(hash));

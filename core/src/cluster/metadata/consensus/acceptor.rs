@@ -8,7 +8,7 @@
 //! Gossip announces only the digest of the durable metadata.
 
 use crate::base::id::NodeId;
-use crate::base::mutant::MutantSource;
+use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::{MetadataService, Task};
 use crate::model::layout::{Away, Head, VoteConditions, VoteRequest};
@@ -65,14 +65,17 @@ impl MetadataService {
         };
         // A migrated node may not know that its disk was forgotten. Its decree would list that disk again.
         let would_return = self.inherited.is_some() && membership.is_forgotten(from);
-        if !is_verified || !agrees || would_return {
+        // Any other disk may have replaced one that has voted.
+        let is_migrated = self.inherited.is_some() || self.ledger.accepted().is_some();
+        let is_replacement = self.layout().is_freshly_migrated() && !is_migrated && !terms.recovers;
+        if !is_verified || !agrees || would_return || is_replacement {
             return;
         }
-        let Some(vote) = self.ledger.answer(question, ctx.config.active_mutant()) else { return };
+        let Some(vote) = self.ledger.answer(question) else { return };
         self.proposals.record_vote(membership);
         let disk = self.ledger.disk();
         let waiting = match &mut self.voting.writing {
-            _ if self.ledger.is_unwritten() => &mut self.voting.unwritten,
+            _ if self.ledger.is_unwritten() && !mutant!(ctx, VoteNotSynced) => &mut self.voting.unwritten,
             Some((_, votes)) => votes,
             None => &mut self.voting.written,
         };

@@ -11,11 +11,11 @@
 //! rules of Paxos are in `model::layout::paxos`.
 
 use crate::base::id::{ClientTicket, DiskId, NodeId, PluginHash};
-use crate::base::mutant::{MutantSource, mutant};
+use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::catalog_edits::change_request::{ChangeRequest, Plan};
-use crate::model::catalog::{Protocol, Revision};
+use crate::model::catalog::Revision;
 use crate::model::layout::{
     Ballot, Decree, DecreeDelta, Electorate, Head, Progress, Proposer, Vote, VoteConditions,
 };
@@ -211,10 +211,7 @@ impl MetadataService {
         plan: Plan,
     ) -> Result<(), AdminProblem> {
         let Plan { entries, layout, electorate, terms } = plan;
-        let asks_nobody = match terms.away {
-            Some(_) => mutant!(ctx, MinorityForgets),
-            None => mutant!(ctx, BothCreatesSayOk),
-        };
+        let asks_nobody = terms.away.is_none() && mutant!(ctx, BothCreatesSayOk);
         let reachable = self.reachable_voters(ctx.config, membership);
         if reachable < self.layout().votes_needed() && !terms.recovers && !asks_nobody {
             return Err(self.no_majority(reachable));
@@ -232,7 +229,7 @@ impl MetadataService {
         first.attempts += 1;
         *highest = self.ledger.promised().max(*highest) + first.attempts;
         let ballot = Ballot { number: *highest, boot_id: membership.boot_id() };
-        let proposer = Proposer::new(ballot, Arc::new(decree), electorate, ctx.config.active_mutant());
+        let proposer = Proposer::new(ballot, Arc::new(decree), electorate);
         let proposer = proposer.with_earlier_offer(first.offered.clone());
         *attempt = Some(Attempt { proposer, terms });
         self.request_votes(ctx, membership);
@@ -288,7 +285,7 @@ impl MetadataService {
     }
 
     fn on_decree_chosen(&mut self, ctx: &mut StepContext, membership: &mut Membership, decree: Arc<Decree>) {
-        let chosen = if decree.layout.is_some() && self.catalog().protocol() >= Protocol::V9 {
+        let chosen = if decree.layout.is_some() {
             ConsensusMessage::ChosenDelta(Box::new(DecreeDelta::new(&decree, self.layout())))
         } else {
             ConsensusMessage::Chosen(vec![decree.clone()])

@@ -88,7 +88,7 @@ impl MetadataService {
     }
 
     /// Returns the request to list this node's disk, if the metadata lists another one. This is also how a
-    /// legacy catalog gets its first decree.
+    /// migrated catalog without entries gets its first decree.
     pub(in crate::cluster::metadata) fn admission_request(
         &self,
         config: &Config,

@@ -60,7 +60,8 @@ impl Loading {
 impl MetadataService {
     /// Starts reading the catalog's modules that are not loaded yet.
     pub(in crate::cluster::metadata) fn load_plugins(&mut self, ctx: &mut StepContext) {
-        let missing = |hash: &&PluginHash| !self.loading.contains_key(*hash);
+        let missing =
+            |hash: &&PluginHash| !self.loading.contains_key(*hash) && self.current_module(**hash) == **hash;
         // Modules that keyspaces use are compiled first.
         let used = self.catalog().keyspaces.values().filter_map(|entry| entry.settings.policy.plugin());
         let used = used.map(|plugin| &plugin.hash).filter(|hash| !self.is_built_in(**hash));

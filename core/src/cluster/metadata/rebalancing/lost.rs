@@ -5,33 +5,26 @@
 //! `membership::own_disk` handles the member's side.
 
 use crate::base::id::{DiskId, Millis, NodeId};
-use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
 use crate::cluster::metadata::catalog_edits::change_request::{ChangeRequest, Plan};
-use crate::model::catalog::Protocol;
 use crate::model::config::Config;
 use crate::model::layout::{Away, VoteConditions};
 use crate::protocol::admin::AdminProblem;
 
 impl MetadataService {
-    /// Returns the request to forget a member that was offline for too long. Requires protocol 4, because
-    /// older releases would ignore it.
+    /// Returns the request to forget a member that was offline for too long.
     pub(in crate::cluster::metadata) fn forget_request(
         &self,
         config: &Config,
         membership: &Membership,
     ) -> Option<ChangeRequest> {
-        let is_obeyed = self.catalog().protocol() >= Protocol::V4;
-        self.to_forget(config, membership).filter(|_| is_obeyed).map(|_| ChangeRequest::Forget)
+        self.to_forget(config, membership).map(|_| ChangeRequest::Forget)
     }
 
     /// Returns the next member and disk to forget, if any.
     fn to_forget(&self, config: &Config, membership: &Membership) -> Option<(NodeId, DiskId)> {
         let mut away = membership.away_for(config.forget_ms);
-        if mutant!(config, ForgetsSeveral) {
-            return away.find(|(node, _)| !membership.is_forgotten(*node));
-        }
         let all_replaced = self
             .layout()
             .lost

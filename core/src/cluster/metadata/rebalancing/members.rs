@@ -10,10 +10,9 @@ use crate::base::mutant::mutant;
 use crate::base::ring::{Arcs, Datacenter};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
-use crate::cluster::metadata::catalog_edits::attaching::needs_finalization;
 use crate::cluster::metadata::catalog_edits::change_request::{Plan, within};
 use crate::model::boot_info::ADDRESS_BYTES_MAX;
-use crate::model::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
+use crate::model::catalog::{Catalog, KeyspaceEntry, Revision};
 use crate::model::config::Config;
 use crate::model::layout::{
     Admission, Away, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, VoteConditions, ZONE_BYTES_MAX,
@@ -43,22 +42,12 @@ impl MetadataService {
         membership: &Membership,
         layout: Layout,
         revision: Revision,
-    ) -> Result<Plan, AdminProblem> {
+    ) -> Plan {
         let cluster_settings = self.initial_cluster_settings(config, membership, revision);
-        if cluster_settings.is_none() && self.catalog().protocol() < Protocol::V4 {
-            let reason = "older releases do not support membership changes; once no node will be rolled back, run \
-                `merganser cluster finalize`";
-            return Err(AdminProblem::Refused(reason.to_owned()));
-        }
-        if layout.needs_v7() && cluster_settings.is_none() && self.catalog().protocol() < Protocol::V7 {
-            return Err(needs_finalization(
-                "datacenters and changes of the number of copies need protocol 7",
-            ));
-        }
-        Ok(Plan {
+        Plan {
             entries: Catalog { cluster_settings, ..Catalog::default() },
             ..Plan::of_layout(layout, VoteConditions::default())
-        })
+        }
     }
 
     pub(in crate::cluster::metadata) fn plan_invitation(
@@ -106,7 +95,7 @@ impl MetadataService {
             (datacenter, &zone),
             Newcomer { since, admission: Admission::Invited, client_address, peer_address },
         );
-        self.plan_members(config, membership, layout, revision)
+        Ok(self.plan_members(config, membership, layout, revision))
     }
 
     /// Returns `base` with these edits begun and what they do to keyspaces, or the reason why they cannot begin.
@@ -241,7 +230,7 @@ impl MetadataService {
             self.divide_into_moves(&mut draft.begun);
         }
         let layout = draft.queued.unwrap_or(draft.begun);
-        Ok(Plan { terms, ..self.plan_members(config, membership, layout, revision)? })
+        Ok(Plan { terms, ..self.plan_members(config, membership, layout, revision) })
     }
 
     /// Plans the start of a queued change. It is validated again against the current members, and may be

@@ -93,15 +93,14 @@ impl MetadataService {
                 risks.push(KeyspaceRisk { keyspace: entry.name.clone(), shares, has_unsent_writes });
             }
         }
-        let protocol = self.catalog().protocol();
         let forecasts: Vec<_> =
-            distinct.into_iter().map(|(factor, next)| layout.forecast(factor, next, protocol)).collect();
+            distinct.into_iter().map(|(factor, next)| layout.forecast(factor, next)).collect();
         let changes_shares = |it: &Forecast| it.shares.values().any(|(before, after)| before != after);
         let forecast = match forecasts.into_iter().max_by_key(|it| (changes_shares(it), it.copies)) {
             Some(forecast) => forecast,
             None => {
                 let factor = in_each(holders.keys().copied().take(DATACENTERS_MAX), COPIES_DEFAULT)?;
-                layout.forecast(factor, None, protocol)
+                layout.forecast(factor, None)
             }
         };
         Ok(Preview {

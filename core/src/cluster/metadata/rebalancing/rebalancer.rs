@@ -11,7 +11,6 @@
 //! `layout` defines the phases, and `transfer` does the work that members report.
 
 use crate::base::id::{ActorId, DiskId, Millis, NodeId};
-use crate::base::mutant::mutant;
 use crate::base::ring::{Arcs, PlanVersion, RingArc};
 use crate::cluster::membership::Membership;
 use crate::cluster::metadata::MetadataService;
@@ -212,28 +211,16 @@ impl MetadataService {
             }
         }
         let between_arcs = layout.moving.as_ref().filter(|moving| moving.phase != Phase::Join);
-        let is_reached = match layout.phase() {
-            Some(Phase::Copy) => true,
-            phase => {
-                self.members_without_report(config, membership).is_empty()
-                    || (phase == Some(Phase::Switch) && mutant!(config, SettleBeforeHolders))
-            }
-        };
+        let is_reached =
+            layout.phase() == Some(Phase::Copy) || self.members_without_report(config, membership).is_empty();
         let arc =
             between_arcs.filter(|_| is_reached).and_then(|moving| self.next_arc(config, membership, moving));
         if !is_reached || (layout.phase() == Some(Phase::Copy) && arc.is_none()) {
             self.rebalancer.complete_ms = None;
             return None;
         }
-        let is_gossiped = layout.phase() == Some(Phase::Switch) && mutant!(config, SettleByGossip);
-        if is_gossiped {
-            let mut settled = layout.clone();
-            settled.advance(Millis(0), |_| Vec::new());
-            self.set_ring(settled.ring_after(&self.ring), config);
-        }
-        let layout = &self.ledger.metadata().layout;
         let since_ms = *self.rebalancer.complete_ms.get_or_insert(membership.running_ms());
-        let periods = (rank + u64::from(is_gossiped)) * RANK_PERIODS;
+        let periods = rank * RANK_PERIODS;
         let is_due = membership.running_ms() >= since_ms + periods * config.gossip_period_ms;
         is_due.then_some(if layout.moving.is_some() {
             ChangeRequest::Advance { plan: layout.plan, next: arc }

@@ -22,50 +22,56 @@ pub(crate) fn read_ballot(reader: &mut Reader) -> Result<Ballot, Malformed> {
     Ok(Ballot { term: reader.varint("ballot")?, number: reader.varint("ballot")? })
 }
 
-pub(super) fn put_history(head: &mut BytesMut, history: &History) {
+/// Appends a history. That of checked writes `has_stamps`.
+pub(super) fn put_history(head: &mut BytesMut, history: &History, has_stamps: bool) {
     head.varint(history.kept_until.0);
     head.put_u8(u8::from(history.forgotten.is_some()));
     head.varint(history.writes.len() as u64);
     for write in history.forgotten.iter().chain(&history.writes) {
-        put_write(head, write);
+        put_write(head, write, has_stamps);
     }
     let Some(creation) = &history.creation else { return head.put_u8(NO_CREATION) };
     match history.writes.iter().position(|write| write == creation) {
         Some(index) => head.put_u8(LISTED + index as u8),
         None => {
             head.put_u8(UNLISTED);
-            put_write(head, creation);
+            put_write(head, creation, has_stamps);
         }
     }
 }
 
-fn put_write(head: &mut BytesMut, write: &PastWrite) {
+fn put_write(head: &mut BytesMut, write: &PastWrite, has_stamps: bool) {
     put_ballot(head, write.revision);
     head.varint(write.at.0);
+    if has_stamps {
+        head.varint(u64::from(write.logical));
+    }
     head.put_slice(&write.request.0);
 }
 
-pub(super) fn read_history(head: &mut Reader) -> Result<History, Malformed> {
+pub(super) fn read_history(head: &mut Reader, has_stamps: bool) -> Result<History, Malformed> {
     let kept_until = Millis(head.varint("history")?);
     let has_forgotten = head.flag("history")?;
     let count = head.count(WRITE_BYTES_MIN, "history")?;
     if count > HISTORY_MAX {
         return Err(Malformed("history"));
     }
-    let forgotten = if has_forgotten { Some(read_write(head)?) } else { None };
+    let forgotten = if has_forgotten { Some(read_write(head, has_stamps)?) } else { None };
     let mut writes = Vec::with_capacity(count);
     for _ in 0..count {
-        writes.push(read_write(head)?);
+        writes.push(read_write(head, has_stamps)?);
     }
     let creation = match head.u8("creation")? {
         NO_CREATION => None,
-        UNLISTED => Some(read_write(head)?),
+        UNLISTED => Some(read_write(head, has_stamps)?),
         listed => Some(*writes.get(usize::from(listed - LISTED)).ok_or(Malformed("creation"))?),
     };
     Ok(History { writes, forgotten, creation, kept_until })
 }
 
-fn read_write(head: &mut Reader) -> Result<PastWrite, Malformed> {
+fn read_write(head: &mut Reader, has_stamps: bool) -> Result<PastWrite, Malformed> {
     let (revision, at) = (read_ballot(head)?, Millis(head.varint("history")?));
-    Ok(PastWrite { revision, at, request: RequestMark(head.array("history")?) })
+    let logical = if has_stamps { head.varint("history")? } else { 0 };
+    let logical = u32::try_from(logical).map_err(|_| Malformed("history"))?;
+    Ok(PastWrite { revision, at, logical, request: RequestMark(head.array("history")?) })
 }

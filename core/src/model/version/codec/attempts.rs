@@ -2,18 +2,19 @@
 //!
 //! ```text
 //!   count │ per attempt: flags │ actor? │ counter, less the actor's preceding one │ length of the span │ request
-//!                        │ expires at?
+//!                        │ expires at? │ number and time of a milestone?
 //! ```
 
 use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::wire::{Malformed, Reader, Writer, take_array, take_varint};
-use crate::model::version::fragments::StoredAttempt;
+use crate::model::version::fragments::{Milestone, StoredAttempt};
 use bytes::{BufMut, BytesMut};
 
 const NEW_ACTOR: u8 = 1;
 const EXPIRES: u8 = 2;
 const RETRY: u8 = 4;
 const MISSED_READ_QUORUM: u8 = 8;
+const MILESTONE: u8 = 16;
 
 const ATTEMPT_BYTES_MIN: usize = 11;
 
@@ -28,6 +29,7 @@ pub(super) fn put_attempts(head: &mut BytesMut, attempts: &[StoredAttempt]) {
         flags |= if attempt.expires_at.is_some() { EXPIRES } else { 0 };
         flags |= if attempt.is_retry { RETRY } else { 0 };
         flags |= if attempt.missed_read_quorum { MISSED_READ_QUORUM } else { 0 };
+        flags |= if attempt.milestone.is_some() { MILESTONE } else { 0 };
         head.put_u8(flags);
         if of_same_actor.is_none() {
             head.put_u64(attempt.dot.actor.0);
@@ -36,6 +38,10 @@ pub(super) fn put_attempts(head: &mut BytesMut, attempts: &[StoredAttempt]) {
         head.varint(attempt.dot.counter - attempt.previous);
         head.put_u64(attempt.request);
         if let Some(at) = attempt.expires_at {
+            head.varint(at.0);
+        }
+        if let Some(Milestone { number, at }) = attempt.milestone {
+            head.varint(number);
             head.varint(at.0);
         }
         last = Some(attempt.dot);
@@ -58,7 +64,7 @@ pub(super) fn read_attempts(head: &mut Reader) -> Result<Vec<StoredAttempt>, Mal
 /// Reads an attempt, whose dot must be above `last`.
 fn take_attempt(bytes: &mut &[u8], last: Option<Dot>) -> Option<StoredAttempt> {
     let [flags] = take_array(bytes)?;
-    if flags & !(NEW_ACTOR | EXPIRES | RETRY | MISSED_READ_QUORUM) != 0 {
+    if flags & !(NEW_ACTOR | EXPIRES | RETRY | MISSED_READ_QUORUM | MILESTONE) != 0 {
         return None;
     }
     let mut dot = if flags & NEW_ACTOR != 0 {
@@ -82,5 +88,9 @@ fn take_attempt(bytes: &mut &[u8], last: Option<Dot>) -> Option<StoredAttempt> {
         expires_at: if flags & EXPIRES != 0 { Some(Millis(take_varint(bytes)?)) } else { None },
         is_retry: flags & RETRY != 0,
         missed_read_quorum: flags & MISSED_READ_QUORUM != 0,
+        milestone: match flags & MILESTONE {
+            0 => None,
+            _ => Some(Milestone { number: take_varint(bytes)?, at: Millis(take_varint(bytes)?) }),
+        },
     })
 }

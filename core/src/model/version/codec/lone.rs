@@ -4,7 +4,8 @@
 //! the scan. The head is untrusted. [`super::state`] decodes all other records.
 
 use super::{
-    CAUSAL, DONE_MAX, EXPIRES, FORMAT, LWW, REQUESTED, TYPED, VALUE_DIGEST_BYTES, take_done, take_dot,
+    CAUSAL, CAUSAL_WITH_CREATION, DONE_MAX, EXPIRES, FORMAT, LWW, REQUESTED, TYPED, VALUE_DIGEST_BYTES,
+    consensus, split_kind, take_done, take_dot,
 };
 use crate::base::id::{Dot, Millis};
 use crate::base::wire::{take_array, take_varint};
@@ -20,24 +21,28 @@ pub(crate) struct Lone<'a> {
     pub(crate) dot: Dot,
     pub(crate) stamp: Stamp,
     pub(crate) expires_at: Option<Millis>,
+    pub(crate) created: Millis,
     /// The required length of the body.
     pub(crate) value_bytes: u64,
 }
 
-/// The offset of the dots, after the format and kind.
-const SEEN_AT: usize = 2;
-
 impl<'a> Lone<'a> {
     /// Decodes a head. Returns `None` if it is malformed, or holds siblings, a delete, a resolution, a
-    /// lineage or a lattice.
+    /// lineage, an open proposal or a lattice.
     #[inline(always)]
     pub(crate) fn of(whole: &'a [u8]) -> Option<Lone<'a>> {
         let head = &mut &whole[..];
-        let (last_span, seen) = match take_array(head)? {
-            [FORMAT, CAUSAL] => {
-                (Some(take_last_span(head)?), Some(&whole[SEEN_AT..whole.len() - head.len()]))
+        let [FORMAT, kind] = take_array(head)? else { return None };
+        let (kind, has_consensus) = split_kind(kind);
+        if has_consensus {
+            consensus::skip_closed(head)?;
+        }
+        let from_seen = *head;
+        let (last_span, seen) = match kind {
+            CAUSAL | CAUSAL_WITH_CREATION => {
+                (Some(take_last_span(head)?), Some(&from_seen[..from_seen.len() - head.len()]))
             }
-            [FORMAT, LWW] => (None, None),
+            LWW => (None, None),
             _ => return None,
         };
         let ([1], dot, [flags]) = (take_array(head)?, take_dot(head)?, take_array(head)?) else {
@@ -57,11 +62,12 @@ impl<'a> Lone<'a> {
             take_array::<16>(head)?;
         }
         let expires_at = if flags & EXPIRES != 0 { Some(Millis(take_varint(head)?)) } else { None };
+        let created = Millis(if kind == CAUSAL_WITH_CREATION { take_varint(head)? } else { 0 });
         if let Some((last, seen)) = last_span.zip(seen) {
             (holds(last, dot) || has_dot(seen, dot)).then_some(())?;
             skip_done(head)?;
         }
-        head.is_empty().then_some(Lone { seen, content_type, dot, stamp, expires_at, value_bytes })
+        head.is_empty().then_some(Lone { seen, content_type, dot, stamp, expires_at, created, value_bytes })
     }
 
     /// Returns whether the value is unexpired at `now`.
@@ -69,9 +75,9 @@ impl<'a> Lone<'a> {
         self.expires_at.is_none_or(|at| at > now)
     }
 
-    /// Returns the timestamp for the key's context. Only an `lww` key has one.
-    pub(crate) fn context_stamp(&self) -> Option<Stamp> {
-        self.seen.is_none().then_some(self.stamp)
+    /// Returns the timestamp and the time of creation for the key's context. Only an `lww` key has the former.
+    pub(crate) fn context_times(&self) -> (Option<Stamp>, Millis) {
+        (self.seen.is_none().then_some(self.stamp), self.created)
     }
 
     /// Writes the dots of the context that covers the key.
@@ -129,7 +135,7 @@ mod tests {
     };
     use bytes::Bytes;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     fn version(random: &mut SmallRng) -> Version {
         let value = Bytes::from(vec![random.random(); random.random_range(0..200)]);
@@ -140,6 +146,7 @@ mod tests {
             request: random.random::<bool>().then(|| RequestMark(random.random())),
             receipt: None,
             expires_at: random.random::<bool>().then(|| Millis(random.random_range(0..200))),
+            created: Millis(random.random_range(0..3)),
             ancestry: None,
         }
     }
@@ -147,7 +154,10 @@ mod tests {
     fn state(random: &mut SmallRng) -> KeyState {
         let dot = |random: &mut SmallRng, counter| Dot { actor: ActorId(random.random_range(1..4)), counter };
         if random.random_ratio(1, 4) {
-            return KeyState::Lww(Register::of(dot(random, 300), version(random)));
+            return KeyState::Lww(Register::of(
+                dot(random, 300),
+                Version { created: Millis(0), ..version(random) },
+            ));
         }
         let mut siblings = Siblings::default();
         for counter in 1..random.random_range(2..12) {
@@ -195,7 +205,7 @@ mod tests {
                 (Context::of(&whole.seen(), whole), BytesMut::new(), BytesMut::new());
             lone.put_seen(&mut told);
             put_dots(&mut written, &context.seen);
-            assert_eq!((told, lone.context_stamp()), (written, context.stamp));
+            assert_eq!((told, lone.context_times()), (written, (context.stamp, version.created)));
             lone_ones += 1;
         }
         assert!(lone_ones > 10_000, "{lone_ones}");

@@ -1,8 +1,8 @@
 //! Encodes a state as a record. On disk the head and body are separate; between nodes they share one buffer.
 //!
 //! ```text
-//!   head  format 1 │ kind │ …                       causal context and metadata, no values
-//!     causal   dots seen │ count │ per sibling: dot, version-head │ requests done?
+//!   head  format 1 │ kind │ Paxos state? │ …        causal context and metadata, no values
+//!     causal   dots seen │ count │ per sibling: dot, version-head, created? │ requests done?
 //!     lww      0 or 1 │ dot, version-head
 //!     lattice  epoch │ dots removed │ stamp │ attempts? │ count │ per fragment: claim, hollow dots,
 //!              validation status, expires at?, length, value digest
@@ -20,8 +20,8 @@
 use super::context::{put_dots, read_dots, read_stamp, take_stamp};
 use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
-    Acceptor, Ancestry, Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Lineage, Receipt,
-    Register, RequestMark, Requests, Siblings, Stamp, ValidationStatus, Version,
+    Acceptor, Ancestry, Consensus, Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Lineage,
+    Receipt, Register, RequestMark, Requests, Siblings, Stamp, ValidationStatus, Version,
 };
 use crate::base::id::{ActorId, Dot, Millis, PluginHash};
 use crate::base::record::Record;
@@ -31,6 +31,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 mod acceptor;
 mod attempts;
+mod consensus;
 mod lone;
 mod reuse;
 
@@ -44,12 +45,15 @@ const LWW: u8 = 2;
 /// An older format, whose fragments have no hollow dots or validation status. It is read but never written.
 const OLD_LATTICE: u8 = 3;
 const LATTICE: u8 = 4;
-/// Since protocol 8.
 const ATOMIC: u8 = 5;
-/// A lattice in which a fragment has a deadline. Since protocol 8.
+/// A lattice in which a fragment has a deadline.
 const EXPIRING_LATTICE: u8 = 6;
-/// A lattice that remembers attempts. Its fragments may have deadlines. Since protocol 9.
+/// A lattice that remembers attempts. Its fragments may have deadlines.
 const LATTICE_WITH_ATTEMPTS: u8 = 7;
+/// A causal state whose siblings each say when the key was created.
+const CAUSAL_WITH_CREATION: u8 = 8;
+/// Added to the kind of a causal or `lww` state that begins with the Paxos state of its checked writes.
+const WITH_CONSENSUS: u8 = 64;
 
 const TOMBSTONE: u8 = 1;
 const SHARED: u8 = 2;
@@ -57,11 +61,10 @@ const TYPED: u8 = 4;
 const REQUESTED: u8 = 8;
 const RECEIPT: u8 = 16;
 const EXPIRES: u8 = 32;
-/// Since protocol 5.
 const LINEAGE: u8 = 64;
 /// Only together with `LINEAGE`.
 const PAST: u8 = 128;
-/// Announces a list of requests before a lineage, which never begins with this byte. Since protocol 9.
+/// Announces a list of requests before a lineage, which never begins with this byte.
 const LISTS_REQUESTS: u8 = 128;
 
 const UNVALIDATED: u8 = 0;
@@ -83,9 +86,17 @@ pub fn record(state: &KeyState) -> Record {
     let mut head = BytesMut::with_capacity(128 + done * DONE_BYTES);
     let mut values: Vec<Bytes> = Vec::new();
     head.put_u8(FORMAT);
+    let put_kind = |head: &mut BytesMut, values: &mut Vec<Bytes>, kind: u8| match state.consensus() {
+        Some(consensus) => {
+            head.put_u8(kind + WITH_CONSENSUS);
+            consensus::put(head, values, consensus);
+        }
+        None => head.put_u8(kind),
+    };
     match state {
         KeyState::Causal(siblings) => {
-            head.put_u8(CAUSAL);
+            let has_creation = siblings.iter().any(|(_, version)| version.created > Millis(0));
+            put_kind(&mut head, &mut values, if has_creation { CAUSAL_WITH_CREATION } else { CAUSAL });
             put_dots(&mut head, siblings.seen());
             head.varint(siblings.len() as u64);
             for ((dot, version), (place, first)) in
@@ -93,11 +104,14 @@ pub fn record(state: &KeyState) -> Record {
             {
                 let shared = (first < place).then_some(first);
                 put_version(&mut head, &mut values, *dot, version, shared);
+                if has_creation {
+                    head.varint(version.created.0);
+                }
             }
             put_done(&mut head, siblings.done());
         }
         KeyState::Lww(register) => {
-            head.put_u8(LWW);
+            put_kind(&mut head, &mut values, LWW);
             put_register(&mut head, &mut values, register);
         }
         KeyState::Atomic(state) => {
@@ -105,7 +119,7 @@ pub fn record(state: &KeyState) -> Record {
             put_ballot(&mut head, state.promised);
             put_ballot(&mut head, state.accepted);
             put_register(&mut head, &mut values, &state.register);
-            acceptor::put_history(&mut head, &state.history);
+            acceptor::put_history(&mut head, &state.history, false);
         }
         KeyState::Lattice(fragments) => {
             let kind = if !fragments.attempts().is_empty() {
@@ -155,6 +169,13 @@ pub fn state(record: &Record) -> Result<KeyState, Malformed> {
         body.end("state body")?;
     }
     Ok(state)
+}
+
+/// Decodes an open proposal, which is a state with a closed Paxos state of its own.
+pub fn proposal_in(record: &Record) -> Result<KeyState, Malformed> {
+    let proposal = state(record)?;
+    let is_closed = proposal.consensus().is_some_and(|consensus| consensus.proposal.is_none());
+    if is_closed { Ok(proposal) } else { Err(Malformed("proposal")) }
 }
 
 /// Decodes only a record's head. All values are empty, but the rest of the state, and so its digest, is
@@ -212,9 +233,27 @@ enum Values<'a> {
     Sizes,
 }
 
+impl Values<'_> {
+    /// Returns the next bytes of the body, or none if only the head is decoded.
+    fn take(&mut self, length: usize) -> Result<Bytes, Malformed> {
+        match self {
+            Values::Of(body) => return body.take(length, "value"),
+            Values::Empty(body_bytes) => **body_bytes = body_bytes.saturating_add(length),
+            Values::Sizes => {}
+        }
+        Ok(Bytes::new())
+    }
+}
+
 /// Returns whether a record's values match the digests in its head.
 pub fn is_sound(record: &Record) -> bool {
     let Ok(state) = state(record) else { return false };
+    if state
+        .open_proposal()
+        .is_some_and(|proposal| !proposal_in(proposal).is_ok_and(|it| self::record(&it) == *proposal))
+    {
+        return false;
+    }
     let head = self::record(&state).head;
     // A head in the old format re-encodes to different bytes, but with the same value lengths and digests.
     head == record.head || (record.head[1] == OLD_LATTICE && sized(&head) == sized(&record.head))
@@ -258,14 +297,19 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
     if head.u8("state format")? != FORMAT {
         return Err(Malformed("state: its format is unknown to this release"));
     }
-    let state = match head.u8("state kind")? {
-        CAUSAL => {
+    let (kind, has_consensus) = split_kind(head.u8("state kind")?);
+    let consensus = if has_consensus { Some(consensus::read(&mut head, values)?) } else { None };
+    let state = match kind {
+        kind @ (CAUSAL | CAUSAL_WITH_CREATION) => {
             let seen = read_dots(&mut head)?;
             let count = head.count(12, "siblings")?;
             let mut versions: Vec<(Dot, Version)> = Vec::with_capacity(count);
             for _ in 0..count {
-                let entry = read_version(&mut head, values, &versions)?;
-                versions.push(entry);
+                let (dot, mut version) = read_version(&mut head, values, &versions)?;
+                if kind == CAUSAL_WITH_CREATION {
+                    version.created = Millis(head.varint("creation")?);
+                }
+                versions.push((dot, version));
             }
             let siblings = Siblings::from_parts(seen, versions).ok_or(Malformed("sibling order"))?;
             KeyState::Causal(siblings.with_done(read_done(&mut head)?))
@@ -281,7 +325,7 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
                 promised,
                 accepted,
                 register,
-                history: Box::new(acceptor::read_history(&mut head)?),
+                history: Box::new(acceptor::read_history(&mut head, false)?),
             })
         }
         kind @ (LATTICE | OLD_LATTICE | EXPIRING_LATTICE | LATTICE_WITH_ATTEMPTS) => {
@@ -314,22 +358,32 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
         _ => return Err(Malformed("state: its kind is unknown to this release")),
     };
     head.end("state head")?;
-    Ok(state)
+    Ok(state.with_consensus(consensus))
+}
+
+/// Returns the kind in a head's second byte, and whether a Paxos state follows it.
+#[inline(always)]
+fn split_kind(byte: u8) -> (u8, bool) {
+    match byte.wrapping_sub(WITH_CONSENSUS) {
+        kind @ (CAUSAL | CAUSAL_WITH_CREATION | LWW) => (kind, true),
+        _ => (byte, false),
+    }
 }
 
 /// Returns the kind of state that a head encodes.
 pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
-    match head {
-        [FORMAT, CAUSAL, ..] => Ok(Kind::Causal),
-        [FORMAT, LWW, ..] => Ok(Kind::Lww),
-        [FORMAT, ATOMIC, ..] => Ok(Kind::Atomic),
-        [FORMAT, LATTICE | OLD_LATTICE | EXPIRING_LATTICE | LATTICE_WITH_ATTEMPTS, ..] => Ok(Kind::Lattice),
+    let [FORMAT, kind, ..] = head else { return Err(Malformed("state kind")) };
+    match split_kind(*kind).0 {
+        CAUSAL | CAUSAL_WITH_CREATION => Ok(Kind::Causal),
+        LWW => Ok(Kind::Lww),
+        ATOMIC => Ok(Kind::Atomic),
+        LATTICE | OLD_LATTICE | EXPIRING_LATTICE | LATTICE_WITH_ATTEMPTS => Ok(Kind::Lattice),
         _ => Err(Malformed("state kind")),
     }
 }
 
-/// Returns the [`Register::order`] of a head without decoding all of it, or `None` if it is not an `lww`
-/// head.
+/// Returns the [`Register::order`] of a head without decoding all of it, or `None` if it is not the head of an
+/// `lww` version alone.
 pub fn register_order(head: &Bytes) -> Option<Option<(Stamp, Dot)>> {
     match head.strip_prefix(&[FORMAT, LWW])? {
         [0] => Some(None),
@@ -356,8 +410,13 @@ pub fn read_record(reader: &mut Reader) -> Result<Record, Malformed> {
 
 /// Returns the [`Digest`] of a state: its context, live dots and the kind of each version. It excludes
 /// values, and timestamps except in an `lww` or atomic key.
-pub fn digest(state: &KeyState) -> Digest {
+pub(super) fn digest(state: &KeyState, consensus: Option<&Consensus>) -> Digest {
     let mut buffer = BytesMut::with_capacity(128);
+    if let Some(consensus) = consensus {
+        buffer.put_slice(&[WITH_CONSENSUS, u8::from(consensus.proposal.is_some())]);
+        put_ballot(&mut buffer, consensus.promised);
+        put_ballot(&mut buffer, consensus.accepted);
+    }
     match state {
         KeyState::Causal(siblings) => {
             buffer.put_u8(CAUSAL);
@@ -423,7 +482,7 @@ fn put_register(head: &mut BytesMut, values: &mut Vec<Bytes>, register: &Registe
 fn read_register(head: &mut Reader, values: &mut Values) -> Result<Register, Malformed> {
     match head.flag("register")? {
         false => Ok(Register::default()),
-        true => Ok(Register { winner: Some(read_version(head, values, &[])?) }),
+        true => read_version(head, values, &[]).map(|(dot, version)| Register::of(dot, version)),
     }
 }
 
@@ -599,11 +658,7 @@ fn read_value(head: &mut Reader, values: &mut Values) -> Result<Bytes, Malformed
     let length = usize::try_from(head.varint("value length")?).map_err(|_| Malformed("value length"))?;
     let digest: [u8; VALUE_DIGEST_BYTES] = head.array("value digest")?;
     match values {
-        Values::Of(body) => body.take(length, "value"),
-        Values::Empty(body_bytes) => {
-            **body_bytes = body_bytes.saturating_add(length);
-            Ok(Bytes::new())
-        }
+        Values::Of(_) | Values::Empty(_) => values.take(length),
         Values::Sizes => Ok(Bytes::from([&(length as u64).to_be_bytes()[..], &digest[..]].concat())),
     }
 }
@@ -635,7 +690,10 @@ fn read_version(
     let lineage = if flags & LINEAGE != 0 { Some(Lineage::read(head)?) } else { None };
     let past = if flags & PAST != 0 { read_value(head, values)? } else { Bytes::new() };
     let ancestry = lineage.map(|lineage| Box::new(Ancestry { lineage, past, requests }));
-    Ok((dot, Version { content, stamp, content_type, request, receipt, expires_at, ancestry }))
+    Ok((
+        dot,
+        Version { content, stamp, content_type, request, receipt, expires_at, created: Millis(0), ancestry },
+    ))
 }
 
 fn read_requests(head: &mut Reader) -> Result<Option<Requests>, Malformed> {

@@ -11,7 +11,7 @@ pub(crate) fn reuse(record: Record, from: &KeyState, to: &KeyState) -> Option<Re
     let (KeyState::Causal(old), KeyState::Causal(new)) = (from, to) else {
         return (from == to).then_some(record);
     };
-    if old.seen() != new.seen() || !old.iter().eq(new.iter()) {
+    if old.seen() != new.seen() || !old.iter().eq(new.iter()) || from.consensus() != to.consensus() {
         return None;
     }
     if old.done() == new.done() {
@@ -42,6 +42,7 @@ mod tests {
                 request: Some(RequestMark([counter as u8; 16])),
                 receipt: None,
                 expires_at: None,
+                created: Default::default(),
                 ancestry: None,
             };
             let (seen, earlier) = (siblings.seen().clone(), siblings.done().clone());

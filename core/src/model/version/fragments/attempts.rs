@@ -5,7 +5,7 @@
 //!
 //! The list is not part of a state's digest. Its only effect on a merge is to add dots to `removed`, which is.
 
-use super::Fragments;
+use super::{Fragments, Milestone, milestones};
 use crate::base::id::{Dot, Millis};
 use crate::model::version::expiry::later_expiry;
 use crate::model::version::{DotSet, RequestMark};
@@ -30,12 +30,14 @@ pub struct StoredAttempt {
     /// The [`RequestMark::short`] of the request.
     pub request: u64,
     /// The deadline with which the write was stored. Merges and later writes can only postpone it. A delete clears
-    /// it, so that the removal is not later taken for an expiry.
+    /// it, so that the removal is not later taken for an expiry, and has its own time here.
     pub expires_at: Option<Millis>,
     /// Whether the request may have been sent more than once.
     pub is_retry: bool,
     /// Whether the write is an operation that was applied without a read quorum. The reply to a retry repeats that.
     pub missed_read_quorum: bool,
+    /// Set for a few of the writes of a busy key.
+    pub milestone: Option<Milestone>,
 }
 
 impl StoredAttempt {
@@ -70,6 +72,20 @@ impl Fragments {
         self.attempts.iter().find(|attempt| attempt.request == request && self.covers(attempt.dot)).copied()
     }
 
+    /// Returns whether the key may have removed a write from this time or later that it no longer lists. While a write
+    /// is in the value, repeating it is harmless, because merges and operations are idempotent.
+    pub(crate) fn may_have_removed_unlisted(&self, since: Millis, now: Millis) -> bool {
+        let mut of_actors = self.attempts.chunk_by(|one, other| one.dot.actor == other.dot.actor);
+        of_actors.any(|listed| listed.len() >= LATEST_WRITES_MAX)
+            && (self.attempts.iter().any(|attempt| self.time_of_removal(attempt) >= Some(since))
+                || self.iter().any(|it| it.is_expired(self.time(now)) && it.expires_at >= Some(since)))
+    }
+
+    /// Returns when the attempt has deleted writes, or has itself expired.
+    fn time_of_removal(&self, attempt: &StoredAttempt) -> Option<Millis> {
+        attempt.expires_at.filter(|at| at.0 <= self.stamp.millis && self.removed.contains(attempt.dot))
+    }
+
     /// Remembers the request of a write that the state covers.
     pub fn remember(&mut self, attempt: StoredAttempt) {
         self.join_attempts(&[attempt], &[]);
@@ -86,6 +102,7 @@ impl Fragments {
             expires_at: Some(at),
             is_retry: true,
             missed_read_quorum: false,
+            milestone: None,
         }));
         self.join_attempts(&entries, &[]);
         self.normalize();
@@ -123,6 +140,7 @@ impl Fragments {
             if (later.dot, later.request) == (earlier.dot, earlier.request) {
                 earlier.is_retry |= later.is_retry;
                 earlier.missed_read_quorum |= later.missed_read_quorum;
+                earlier.milestone = earlier.milestone.or(later.milestone);
                 earlier.expires_at = if earlier.is_unreceived() {
                     // The earlier delete came before more expiries.
                     earlier.expires_at.min(later.expires_at)
@@ -169,12 +187,18 @@ impl Fragments {
         if self.attempts.len() <= LATEST_WRITES_MAX {
             return;
         }
+        let last_removal =
+            self.attempts.iter().filter_map(|it| Some((self.time_of_removal(it)?, it.dot))).max();
         let mut kept = Vec::with_capacity(self.attempts.len());
         for of_actor in self.attempts.chunk_by(|one, other| one.dot.actor == other.dot.actor).rev() {
-            let mut retries = 0;
+            let (mut retries, newest) = (0, milestones::newest(of_actor));
             for (later_writes, attempt) in of_actor.iter().rev().enumerate() {
                 retries += usize::from(attempt.is_retry);
-                if later_writes < LATEST_WRITES_MAX || (attempt.is_retry && retries <= RETRIES_MAX) {
+                if later_writes < LATEST_WRITES_MAX
+                    || (attempt.is_retry && retries <= RETRIES_MAX)
+                    || attempt.milestone.zip(newest).is_some_and(|(own, newest)| own.lasts_until(newest))
+                    || last_removal.is_some_and(|(_, dot)| dot == attempt.dot)
+                {
                     kept.push(*attempt);
                 }
             }

@@ -11,7 +11,15 @@ const REQUEST: u64 = 7;
 fn next(state: &Fragments, actor: u64, request: u64) -> StoredAttempt {
     let previous = state.seen().last(ActorId(actor));
     let dot = Dot { actor: ActorId(actor), counter: previous + 3 };
-    StoredAttempt { dot, previous, request, expires_at: None, is_retry: false, missed_read_quorum: false }
+    StoredAttempt {
+        dot,
+        previous,
+        request,
+        expires_at: None,
+        is_retry: false,
+        missed_read_quorum: false,
+        milestone: None,
+    }
 }
 
 /// Returns the state after an operation.
@@ -128,8 +136,13 @@ fn retired_attempts_are_forgotten() {
 #[test]
 fn attempts_are_encoded_canonically() {
     let both = merged(&first(), &retry());
-    let flagged =
-        StoredAttempt { expires_at: Some(Millis(5)), missed_read_quorum: true, ..next(&both, 2, 8) };
+    let milestone = Some(super::Milestone { number: 3, at: Millis(4) });
+    let flagged = StoredAttempt {
+        expires_at: Some(Millis(5)),
+        missed_read_quorum: true,
+        milestone,
+        ..next(&both, 2, 8)
+    };
     let state = KeyState::Lattice(after(both, flagged));
     let record = codec::record(&state);
     assert_eq!(codec::state(&record).as_ref(), Ok(&state));
@@ -140,7 +153,7 @@ fn attempts_are_encoded_canonically() {
             assert_eq!(codec::state(&codec::record(&damaged)), Ok(damaged));
         }
     }
-    let backed_up = state.clone().for_backup(None);
+    let backed_up = state.clone().for_backup();
     assert_eq!(backed_up.digest(), state.digest());
     assert_eq!((record.head[1], codec::record(&backed_up).head[1]), (7, 6));
 }

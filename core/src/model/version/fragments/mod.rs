@@ -16,9 +16,11 @@
 
 mod attempts;
 mod expiry;
+mod milestones;
 mod seen_marks;
 
 pub use attempts::{LATEST_WRITES_MAX, RETRIES_MAX, StoredAttempt};
+pub use milestones::{Milestone, RECOGNIZED_MIN};
 pub use seen_marks::SeenMarks;
 
 use super::antichain::within_another;
@@ -213,13 +215,6 @@ impl Fragments {
         let hollow = self.hollow_within(&claim);
         self.add(value.claiming(claim, hollow));
         self.advance_to(stamp);
-    }
-
-    /// Implements `Mutant::LatticeOverwrite`, in which a put replaces the state.
-    pub(crate) fn put_over(&mut self, dot: Dot, previous: u64, stamp: Stamp, value: FragmentValue) {
-        let claims = DotSet::union(self.fragments.iter().map(|fragment| &fragment.claim));
-        self.fragments.clear();
-        self.applied(Some(&claims), dot, previous, stamp, value);
     }
 
     /// Applies a delete that has seen `context`. With `reset`, it also wins against all concurrent writes.

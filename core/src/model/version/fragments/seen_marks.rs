@@ -59,6 +59,7 @@ impl SeenMarks {
             expires_at: None,
             is_retry: false,
             missed_read_quorum: false,
+            milestone: None,
         })
     }
 }

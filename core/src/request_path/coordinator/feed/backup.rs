@@ -11,7 +11,7 @@
 use super::{REQUESTS_MAX, overloaded};
 use crate::base::id::{DiskId, Millis, NodeId, OpId};
 use crate::base::wire::{Malformed, Reader, Writer};
-use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
+use crate::model::catalog::{KeyspaceEntry, Policy};
 use crate::model::change_log::Position;
 use crate::model::request::{
     BackupScope, Changes, ChangesReply, Item, Outcome, ResetCause, SCAN_PAGE_BYTES_MAX, UnknownSlots,
@@ -39,8 +39,7 @@ impl Logs {
         if !entry.settings.is_logged() {
             return Err(ResetCause::NoFeed);
         }
-        // A backup that has a cursor may need a format that earlier releases cannot read.
-        if metadata.layout().phase().is_some() || metadata.catalog().protocol() < Protocol::V9 {
+        if metadata.layout().phase().is_some() {
             return Err(ResetCause::Unavailable);
         }
         let mut conditions = BytesMut::new();
@@ -208,11 +207,11 @@ impl Coordinator {
         due: Millis,
     ) {
         if self.feeds.backups.len() >= REQUESTS_MAX {
-            return origin.refuse(ctx, cluster_view, overloaded());
+            return origin.refuse(ctx, overloaded());
         }
         let logs = match Logs::of(cluster_view, &entry, scope) {
             Ok(logs) => logs,
-            Err(cause) => return origin.answer(ctx, cluster_view, Outcome::Changes(without_cursor(cause))),
+            Err(cause) => return origin.answer(ctx, Outcome::Changes(without_cursor(cause))),
         };
         let (op, after) = (ctx.op(), logs.positions(&changes.cursor).unwrap_or_default());
         let (has_cursor, mut awaited) = (!changes.cursor.is_empty(), BTreeSet::new());
@@ -271,6 +270,6 @@ impl Coordinator {
         let Some(poll) = self.feeds.backups.remove(&op) else { return };
         ctx.clear_timer(poll.due, Timer::Feed(op));
         let reply = poll.reply(cluster_view);
-        poll.origin.answer(ctx, cluster_view, Outcome::Changes(reply));
+        poll.origin.answer(ctx, Outcome::Changes(reply));
     }
 }

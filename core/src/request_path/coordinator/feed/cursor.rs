@@ -168,7 +168,7 @@ impl Cursor {
         put_positions(&mut b, &self.positions[forgotten..]);
         put_optional(&mut b, self.listing.as_ref());
         b.put_slice(&[u8::from(self.lists_next), u8::from(self.more)]);
-        // Release 0.1.3 ignores the rest. The entries are usually close to the positions, so the XOR keeps them short.
+        // The entries are usually close to the positions, so the XOR keeps them short.
         let spans_max = SPANS_MAX / self.spans.len().max(1);
         for (disk, position) in &self.positions[forgotten..] {
             let entry = self.last_seen(*disk);
@@ -201,7 +201,7 @@ impl Cursor {
             lists_next: r.flag("turn")?,
             more: r.flag("more")?,
         };
-        // Cursors of release 0.1.3 end here.
+        // A saved cursor without last entries ends here.
         if r.remaining() == 0 {
             return Ok(cursor);
         }

@@ -1,7 +1,6 @@
 //! Scenario tests of the change feed. The simulator covers random faults (`--profile feed`).
 
 use crate::base::id::RequestId;
-use crate::base::mutant::Mutant;
 use crate::base::ring::Slot;
 use crate::model::catalog::{Change, Policy, Settings};
 use crate::model::chunk::DiskUse;
@@ -149,12 +148,6 @@ fn rebuild(cluster: &mut Cluster, nodes: &[usize]) {
     cluster.run_for(5_000);
     wait(cluster, |cluster| nodes.iter().all(|node| !cluster.nodes[*node].is_rebuilding()));
     cluster.run_for(2_000);
-}
-
-/// Runs a scenario that returns whether the feed was right, without and with a mutant.
-fn assert_detects(mutant: Mutant, is_right: impl Fn(Option<Mutant>) -> bool) {
-    assert!(is_right(None));
-    assert!(!is_right(Some(mutant)), "{mutant:?} survives");
 }
 
 #[test]
@@ -588,9 +581,8 @@ fn two_disks_lost_at_once_reset_consumers() {
 }
 
 /// Returns three nodes, of which only `holder` has stored a write. The others get no copies of anything.
-fn with_lone_write(mutant: Option<Mutant>, holder: usize) -> (Cluster, Consumer) {
+fn with_lone_write(holder: usize) -> (Cluster, Consumer) {
     let mut cluster = lww(3);
-    cluster.set_mutant(mutant);
     let consumer = Consumer::after_listing(&mut cluster);
     cluster.isolate(holder);
     cluster.wrote(holder, Level::One, "v", Basis::Blind);
@@ -600,13 +592,11 @@ fn with_lone_write(mutant: Option<Mutant>, holder: usize) -> (Cluster, Consumer)
 
 #[test]
 fn a_change_is_read_from_its_logger() {
-    assert_detects(Mutant::FeedSkipsLogger, |mutant| {
-        (0..3).all(|holder| {
-            let (mut cluster, mut consumer) = with_lone_write(mutant, holder);
-            consumer.next(&mut cluster, (holder + 1) % 3).unwrap();
-            consumer.values.len() == 1
-        })
-    });
+    assert!((0..3).all(|holder| {
+        let (mut cluster, mut consumer) = with_lone_write(holder);
+        consumer.next(&mut cluster, (holder + 1) % 3).unwrap();
+        consumer.values.len() == 1
+    }));
 }
 
 /// Returns a cluster whose only member is being replaced, and the successor, which alone has stored a write.
@@ -641,13 +631,11 @@ fn a_change_is_read_from_an_incoming_replica() {
 
 #[test]
 fn a_listing_reads_every_replica() {
-    assert_detects(Mutant::FeedListsMajority, |mutant| {
-        (0..3).all(|holder| {
-            let (mut cluster, mut consumer) = (with_lone_write(mutant, holder).0, Consumer::new());
-            consumer.next(&mut cluster, (holder + 1) % 3).unwrap();
-            consumer.values.len() == 1
-        })
-    });
+    assert!((0..3).all(|holder| {
+        let (mut cluster, mut consumer) = (with_lone_write(holder).0, Consumer::new());
+        consumer.next(&mut cluster, (holder + 1) % 3).unwrap();
+        consumer.values.len() == 1
+    }));
 }
 
 #[test]
@@ -688,66 +676,55 @@ fn a_listing_skips_a_lost_successor() {
 
 #[test]
 fn a_delivered_state_survives_a_lost_disk() {
-    assert_detects(Mutant::FeedDeliversMinority, |mutant| {
-        let (mut cluster, mut consumer) = with_lone_write(mutant, 2);
-        cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
-        let ticket = cluster.send(2, consumer.request());
-        cluster.run_for(500);
-        let was_delivered = cluster.outcomes.contains_key(&ticket);
-        rebuild(&mut cluster, &[2]);
-        consumer.follow(&mut cluster, 0);
-        !was_delivered && consumer.values.is_empty()
-    });
+    let (mut cluster, mut consumer) = with_lone_write(2);
+    cluster.holds = |_, message| matches!(message, Message::Replicate { .. });
+    let ticket = cluster.send(2, consumer.request());
+    cluster.run_for(500);
+    let was_delivered = cluster.outcomes.contains_key(&ticket);
+    rebuild(&mut cluster, &[2]);
+    consumer.follow(&mut cluster, 0);
+    assert!(!was_delivered && consumer.values.is_empty());
 }
 
 #[test]
 fn a_repair_is_logged() {
-    assert_detects(Mutant::RepairUnlogged, |mutant| {
-        let (mut cluster, mut consumer) = with_lone_write(mutant, 2);
-        // Without its hints, only anti-entropy can spread the write.
-        cluster.disks[2].retain(|key, _| !storage_key::is_hint(key));
-        cluster.boot(2);
-        let has_key =
-            |cluster: &Cluster| cluster.disks[0].keys().any(|key| storage_key::parse_object(key).is_some());
-        wait(&mut cluster, has_key);
-        rebuild(&mut cluster, &[2]);
-        consumer.follow(&mut cluster, 0);
-        consumer.values.len() == 1
-    });
+    let (mut cluster, mut consumer) = with_lone_write(2);
+    // Without its hints, only anti-entropy can spread the write.
+    cluster.disks[2].retain(|key, _| !storage_key::is_hint(key));
+    cluster.boot(2);
+    let has_key =
+        |cluster: &Cluster| cluster.disks[0].keys().any(|key| storage_key::parse_object(key).is_some());
+    wait(&mut cluster, has_key);
+    rebuild(&mut cluster, &[2]);
+    consumer.follow(&mut cluster, 0);
+    assert_eq!(consumer.values.len(), 1);
 }
 
 #[test]
 fn a_copied_log_keeps_its_trim() {
-    assert_detects(Mutant::TrimNotCopied, |mutant| {
-        let mut cluster =
-            with_feed(1, Settings { change_feed_ms: Some(1_000), ..Settings::new(Policy::Lww) });
-        cluster.set_mutant(mutant);
-        let mut consumer = Consumer::after_listing(&mut cluster);
-        write(&mut cluster, 0, 0..5);
-        cluster.run_for(8_000);
-        cluster.update(Change { change_feed_ms: Some(Some(DAY_MS)), ..Change::default() });
-        let successor = replace(&mut cluster, 0);
-        consumer.follow(&mut cluster, successor);
-        consumer.values.len() == 5
-    });
+    let mut cluster = with_feed(1, Settings { change_feed_ms: Some(1_000), ..Settings::new(Policy::Lww) });
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    write(&mut cluster, 0, 0..5);
+    cluster.run_for(8_000);
+    cluster.update(Change { change_feed_ms: Some(Some(DAY_MS)), ..Change::default() });
+    let successor = replace(&mut cluster, 0);
+    consumer.follow(&mut cluster, successor);
+    assert_eq!(consumer.values.len(), 5);
 }
 
 #[test]
 fn a_supplier_that_is_lost_with_its_log_resets_consumers() {
-    assert_detects(Mutant::LostSupplierIgnored, |mutant| {
-        let mut cluster = lww(3);
-        cluster.set_mutant(mutant);
-        write(&mut cluster, 0, 0..20);
-        let mut consumer = Consumer::after_listing(&mut cluster);
-        let joiner = cluster.invite(0);
-        commit(&mut cluster, 0, vec![Edit::Replace(name(2), name(joiner))]);
-        wait_for_phase(&mut cluster, 0, Some(Phase::Join));
-        cluster.crash(2, true);
-        cluster.run_for(20_000);
-        commit(&mut cluster, 0, vec![Edit::Lose(name(2))]);
-        wait_for_phase(&mut cluster, 0, None);
-        consumer.follow(&mut cluster, 0).0 == [ResetCause::Lost]
-    });
+    let mut cluster = lww(3);
+    write(&mut cluster, 0, 0..20);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    let joiner = cluster.invite(0);
+    commit(&mut cluster, 0, vec![Edit::Replace(name(2), name(joiner))]);
+    wait_for_phase(&mut cluster, 0, Some(Phase::Join));
+    cluster.crash(2, true);
+    cluster.run_for(20_000);
+    commit(&mut cluster, 0, vec![Edit::Lose(name(2))]);
+    wait_for_phase(&mut cluster, 0, None);
+    assert_eq!(consumer.follow(&mut cluster, 0).0, [ResetCause::Lost]);
 }
 
 /// Returns a backup's consumer that has its first cursor.

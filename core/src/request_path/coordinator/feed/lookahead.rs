@@ -84,7 +84,7 @@ impl Coordinator {
         for index in lacking {
             let Polled { node, disk, page } = &lookahead.merged.logs[index];
             if has_paused || page.upto < page.end {
-                request.ask(ctx, cluster_view, op, (*node, *disk), page.upto, PAGE_ENTRIES);
+                request.ask(ctx, op, (*node, *disk), page.upto, PAGE_ENTRIES);
                 awaited.push((*node, *disk));
                 // It is asked again only if it answers.
                 lookahead.readable.remove(node);

@@ -44,7 +44,7 @@ pub(super) fn skip_delivered(cursor: &Cursor, logs: &mut [Polled]) -> Result<(),
             return Err(ResetCause::Trimmed);
         }
         page.entries.retain(|(at, entry)| !cursor.has_passed((*disk, *at), entry));
-        // A log that was rolled back answers with a gap. With a cursor or a node of release 0.1.3, only positions tell.
+        // A log that was rolled back answers with a gap. For a cursor without last entries, only positions tell.
         let next = page.entries.first().map_or(page.end, |(position, _)| *position);
         let furthest = cursor.spans(*disk).last().map_or(position, |(_, last)| *last);
         let is_rolled_back = page.end < furthest || position.contradicts(next);

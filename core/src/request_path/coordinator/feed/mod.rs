@@ -21,7 +21,7 @@ mod reading;
 use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{DiskId, Millis, NodeId, OpId};
 use crate::base::mutant::mutant;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::change_log::Position;
 use crate::model::request::{Changes, ChangesReply, Outcome, Problem, ResetCause};
 use crate::protocol::message::Message;
@@ -161,15 +161,13 @@ impl FeedRequest {
     fn ask(
         &self,
         ctx: &mut StepContext,
-        cluster_view: &ClusterView,
         op: OpId,
         (node, disk): (NodeId, DiskId),
         after: Position,
         entries_max: u32,
     ) {
         let (keyspace, epoch, slots) = (self.entry.id, self.cursor.epoch, vec![self.cursor.slots]);
-        let is_able = node == ctx.config.node || cluster_view.speaks(node, Protocol::V9);
-        let last_seen = (is_able && ctx.config.protocol >= Protocol::V9).then(|| self.cursor.last_seen(disk));
+        let last_seen = Some(self.cursor.last_seen(disk));
         let read = LogRequest { keyspace, epoch, disk, after, slots, entries_max, last_seen };
         ctx.send(node, Message::Log(ctx.plan, LogMessage::Read(op, read)));
     }
@@ -186,7 +184,7 @@ impl FeedRequest {
             lag_ms: self.oldest.map_or(0, |time| cluster_view.membership.wall_time(ctx.now).since(time)),
             ..reply
         };
-        self.origin.answer(ctx, cluster_view, Outcome::Changes(reply));
+        self.origin.answer(ctx, Outcome::Changes(reply));
     }
 }
 
@@ -260,7 +258,7 @@ impl Coordinator {
         let entries_max = (limit * segment.count * copies / awaited.len().max(1) as u32).max(ENTRIES_MIN);
         for &(node, disk) in &awaited {
             let after = if request.reset.is_some() { Position::END } else { request.cursor.position(disk) };
-            request.ask(ctx, cluster_view, op, (node, disk), after, entries_max);
+            request.ask(ctx, op, (node, disk), after, entries_max);
         }
         request.due = ctx.now.after(request.timeout_ms / 2);
         request.stage = Stage::Polling { awaited, logs: Vec::new(), lookahead: None };
@@ -308,12 +306,12 @@ impl Coordinator {
             _ => return self.poll_logs(ctx, cluster_view, request),
         };
         if let Err(problem) = request.check_logs(cluster_view, &logs) {
-            return request.origin.refuse(ctx, cluster_view, problem);
+            return request.origin.refuse(ctx, problem);
         }
         if request.reset.is_some() {
             return self.start_feed(ctx, cluster_view, op, request, &logs);
         }
-        misread_pages(ctx, cluster_view, &request.cursor, &mut logs);
+        misread_pages(ctx, &mut logs);
         if let Err(cause) = merge::skip_delivered(&request.cursor, &mut logs) {
             request.reset(cluster_view, cause);
             return self.poll_logs(ctx, cluster_view, request);
@@ -386,7 +384,7 @@ impl Coordinator {
         for (op, mut request) in self.feeds.requests.extract_if(.., |_, request| is_released(request)) {
             ctx.clear_timer(request.due, Timer::Feed(op));
             if request.reset.is_some() {
-                request.origin.refuse(ctx, cluster_view, overloaded());
+                request.origin.refuse(ctx, overloaded());
                 continue;
             }
             // Only a request that waits is known to have caught up.
@@ -397,19 +395,13 @@ impl Coordinator {
 }
 
 /// Implements the mutants that misread entries.
-fn misread_pages(ctx: &StepContext, cluster_view: &ClusterView, cursor: &Cursor, logs: &mut [Polled]) {
+fn misread_pages(ctx: &StepContext, logs: &mut [Polled]) {
     for Polled { node, page, .. } in logs {
-        if (mutant!(ctx, FeedReadsOneLog) && *node != ctx.config.node)
-            || (mutant!(ctx, FeedListsFirst) && cursor.listing.is_some())
-        {
+        if mutant!(ctx, FeedReadsOneLog) && *node != ctx.config.node {
             page.entries.clear();
         }
         if mutant!(ctx, FeedRepeatsCopies) {
             page.entries.iter_mut().for_each(|(_, entry)| entry.sources.clear());
-        }
-        if mutant!(ctx, FeedSkipsLateEntries) {
-            let wall = cluster_view.membership.wall_time(ctx.now);
-            page.entries.retain(|(_, entry)| entry.is_gap() || wall.since(entry.time) <= 1_000);
         }
     }
 }

@@ -171,7 +171,7 @@ impl Coordinator {
     fn on_listed(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, outcome: Outcome) {
         let Some(mut request) = self.feeds.requests.remove(&op) else { return };
         let Outcome::Scanned(page) = outcome else {
-            return request.origin.answer(ctx, cluster_view, outcome);
+            return request.origin.answer(ctx, outcome);
         };
         match request.listed(cluster_view, &page) {
             Ok(items) => {
@@ -182,7 +182,7 @@ impl Coordinator {
                     ChangesReply { items, listing_done, ..ChangesReply::default() },
                 )
             }
-            Err(problem) => request.origin.refuse(ctx, cluster_view, problem),
+            Err(problem) => request.origin.refuse(ctx, problem),
         }
     }
 
@@ -203,7 +203,7 @@ impl Coordinator {
             delivered += 1;
         }
         if let Some(problem) = problem.filter(|_| delivered == 0) {
-            return request.origin.refuse(ctx, cluster_view, problem);
+            return request.origin.refuse(ctx, problem);
         }
         items.truncate(delivered);
         request.oldest = merged.advance(&mut request.cursor, delivered);

@@ -42,7 +42,7 @@ impl Cursor {
             subscription: (r.u64("boot")?, OpId(r.u64("subscription")?)),
             delivered: r.varint("change")?,
             listing: read_optional(r)?,
-            // Cursors of version 0.1.2 end here.
+            // A saved cursor may end before this flag.
             more: r.remaining() > 0 && r.flag("more")?,
         })
     }

@@ -22,9 +22,8 @@ mod watch_test;
 use super::ranking::{own_role, ranked_primaries};
 use super::{Coordinator, RETRY_AFTER_MS};
 use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
-use crate::base::mutant::mutant;
 use crate::base::ring::Slot;
-use crate::model::catalog::{KeyspaceEntry, Protocol};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::request::{Level, Operation, Outcome, Problem, Request, Watch, WatchReply};
 use crate::model::storage_key;
 use crate::protocol::message::Message;
@@ -189,7 +188,6 @@ fn serving_node(
             && admitted.required.primaries.contains(node)
             && cluster_view.is_up(*node)
             && !should_leave(*node)
-            && cluster_view.speaks(*node, request.operation.protocol())
     };
     match cursor.map(|cursor| cursor.node).into_iter().chain(candidates.into_iter().flatten()).find(can_serve)
     {
@@ -205,7 +203,7 @@ impl Coordinator {
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
         admitted: Admitted,
-        mut request: Request,
+        request: Request,
     ) -> Result<(), Problem> {
         let Operation::Watch(watch) = request.operation.clone() else {
             unreachable!("only watches are routed here")
@@ -238,10 +236,6 @@ impl Coordinator {
         if let Some(to) = other {
             poll.enter(ctx, op, Stage::Forwarded(to));
             ctx.counters.forwards += 1;
-            if let Operation::Watch(watch) = &mut request.operation {
-                watch.may_use_reserve &=
-                    ctx.config.protocol >= Protocol::V9 && cluster_view.speaks(to, Protocol::V9);
-            }
             ctx.send(to, Message::Forward { plan: ctx.plan, op, request });
         }
         self.watches.polls.insert(op, poll);
@@ -262,8 +256,9 @@ impl Coordinator {
         };
         let id = (cluster_view.membership.uptime().boot_id, subscription.id);
         let valid = poll.cursor.clone().filter(|cursor| {
-            let is_its = cursor.subscription == id || mutant!(ctx, WatchKeepsOldCursor);
-            cursor.node == ctx.config.node && is_its && cursor.delivered >= subscription.forgotten
+            cursor.node == ctx.config.node
+                && cursor.subscription == id
+                && cursor.delivered >= subscription.forgotten
         });
         if valid
             .as_ref()
@@ -340,7 +335,7 @@ impl Coordinator {
             let cursor = Cursor::open(signer, poll.admitted.target.entry.id, &reply.cursor);
             reply.more = cursor.is_none_or(|cursor| cursor.more);
         }
-        poll.admitted.origin.answer(ctx, cluster_view, outcome);
+        poll.admitted.origin.answer(ctx, outcome);
     }
 
     /// Handles the timer of a request.

@@ -183,8 +183,7 @@ impl Coordinator {
         }
         let was_listing = reading.cursor.listing.is_some();
         let items = reading.take_items();
-        let skips_changes =
-            if was_listing { mutant!(ctx, WatchListsFirst) } else { mutant!(ctx, WatchClearsAfterRead) };
+        let skips_changes = !was_listing && mutant!(ctx, WatchClearsAfterRead);
         if skips_changes && let Some(subscription) = self.watches.subscriptions.all.get(&poll.watched) {
             reading.cursor.delivered = subscription.latest;
         }

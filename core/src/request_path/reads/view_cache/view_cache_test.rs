@@ -71,7 +71,10 @@ fn fragments_that_could_not_be_joined_are_joined_for_one_reader_and_shown_to_the
         until: None,
         retry_of_ms_ago: None,
         may_be_retry: false,
+        lead_ms: None,
         store_by_ms: None,
+        entry: None,
+        session: None,
         operation: Operation::Query { path: Bytes::new(), at_least: Vec::new() },
     };
     let ticket = ClientTicket(999);

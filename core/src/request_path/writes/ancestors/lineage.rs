@@ -1,7 +1,6 @@
 //! Decides where a new version's lineage starts, and when it begins an era.
 
 use crate::base::id::{Dot, Millis};
-use crate::base::mutant::mutant;
 use crate::cluster::membership::Membership;
 use crate::model::version::{Lineage, Parent, Past, Pin, SKEW_MS_MAX, Shown, Siblings, Version};
 use crate::request_path::cluster_view::ClusterView;
@@ -59,11 +58,12 @@ impl Write {
 ///
 /// The state may lack dots that this node issued before the key was garbage collected, and an old context can
 /// bring an earlier one back. The span therefore starts at the previous dot only if no collection can have
-/// followed that dot.
-pub(super) fn span_start(ctx: &StepContext, membership: &Membership, pasts: &[Past], issued: Issued) -> u64 {
+/// followed that dot. A node knows that only of its own actor.
+pub(super) fn span_start(membership: &Membership, pasts: &[Past], issued: Issued) -> u64 {
     let previous = Dot { counter: issued.previous, ..issued.dot };
-    let is_exact = issued.previous >= membership.collected_counter()
+    let is_exact = (issued.dot.actor == membership.actor()
+        && issued.previous >= membership.collected_counter())
         || pasts.iter().flat_map(Past::ancestors).any(|ancestor| ancestor.dot == Some(previous))
         || pasts.iter().flat_map(|past| past.edits.iter()).any(|edit| edit.dot == previous);
-    if is_exact || mutant!(ctx, LineageSpansCollection) { issued.previous } else { issued.dot.counter - 1 }
+    if is_exact { issued.previous } else { issued.dot.counter - 1 }
 }

@@ -23,7 +23,6 @@ use crate::base::id::Millis;
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
 use crate::cluster::membership::MemberState;
-use crate::model::catalog::Protocol;
 use crate::model::version::{
     Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Lineage, Parent, Past, Pin,
     RequestMark, Requests, Shown, Siblings, StoredEdit, StoredRequest, Version, WriteKind, delete_before_all,
@@ -89,7 +88,7 @@ impl Write {
                 pasts.push(Past::of(*dot, version));
             }
         }
-        let previous = span_start(ctx, membership, &pasts, issued);
+        let previous = span_start(membership, &pasts, issued);
         lineage.dots.join(&DotSet::single(issued.dot, previous));
         let request = match (&self.change, mark) {
             (_, Some(mark)) => Some(StoredRequest { dot: issued.dot, previous, mark, kind: WriteKind::Edit }),
@@ -98,12 +97,10 @@ impl Write {
             }
             _ => None,
         };
-        let defers_era = self.target.entry.settings.merge_at_write && !mutant!(ctx, EraDuringPartition);
+        let defers_era = self.target.entry.settings.merge_at_write;
         let sources = Sources { siblings, inputs: inputs.as_deref(), pasts: &pasts, read: &read };
-        let requests = lists_requests(cluster_view).then(|| Requests {
-            defers_era,
-            ..self.requests(ctx, cluster_view, sources, &era_starts, request)
-        });
+        let requests =
+            Some(Requests { defers_era, ..self.requests(ctx, cluster_view, sources, &era_starts, request) });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
         }
@@ -165,8 +162,7 @@ impl Write {
             let is_blind = self.stored_context().is_none() && requests.is_some();
             let id = self.edit.or(mark.filter(|_| is_blind).map(EditId::of_blind_put));
             let new = id.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
-            let limit = if !mutant!(ctx, EightEdits) { EDITS_MAX } else { 8 };
-            edits = edits_after(&pasts, &seen, &read, new, limit);
+            edits = edits_after(&pasts, &seen, &read, new, EDITS_MAX);
             own.edit = id.map(|id| StoredEdit { id, previous: issued.previous, lacks_base });
             let is_last = unexpired().all(|(dot, _)| seen.contains(*dot)) && !read.follows_merge();
             let settled_at = is_last.then(|| self.settled_at(ctx, membership));
@@ -182,7 +178,7 @@ impl Write {
                 }
             }
             let silent = self.primaries.iter().filter(|node| membership.state_of(**node) != MemberState::Up);
-            for node in silent.filter(|_| !mutant!(ctx, AttemptsUnpinned)) {
+            for node in silent {
                 for index in during_failover(&candidates, membership.last_message_at(*node, ctx.now), count) {
                     candidates[index].0.pin.get_or_insert(pin);
                 }
@@ -221,9 +217,7 @@ impl Write {
             // A client's own merge of siblings is a join that no version keeps.
             past.recorded_join =
                 Some(if lacks_base { issued.stamp } else { dropped_join(&past, &pasts, &seen, &read) });
-            if !mutant!(ctx, NoUndoLog) {
-                undo::keep(&mut past, &mut pasts, logs, value.len(), self.reach(ctx, cluster_view));
-            }
+            undo::keep(&mut past, &mut pasts, logs, value.len(), self.reach(ctx, cluster_view));
         }
         let encoded = past.encode();
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
@@ -265,9 +259,4 @@ pub(super) fn replaced_by(
         }
         _ => replaced,
     }
-}
-
-/// Returns whether new versions with ancestors list their requests, so that a retry can replace earlier attempts.
-pub(super) fn lists_requests(cluster_view: &ClusterView) -> bool {
-    cluster_view.metadata_service.catalog().protocol() >= Protocol::V9
 }

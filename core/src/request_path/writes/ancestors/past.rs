@@ -10,7 +10,7 @@ use std::ops::Range;
 /// The deltas of a version may take as many bytes as its value, and at least this many. The first is kept even
 /// if it is larger.
 const DELTA_BYTES_MIN: usize = 4 << 10;
-/// The maximum number of ancestors, apart from pinned ones. Releases before 0.1.3 read no more.
+/// The maximum number of ancestors, apart from pinned ones.
 const UNPINNED_MAX: usize = 100;
 /// No more deltas are computed once this many have not fitted.
 const MISFITS_MAX: usize = 2;

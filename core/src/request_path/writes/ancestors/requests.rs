@@ -45,8 +45,7 @@ impl Write {
                 lists.push(list);
             }
         }
-        let limit = if !mutant!(ctx, ShowsStackedAttempts) { REQUESTS_MAX } else { 1 };
-        let limit = if !mutant!(ctx, ShowsAbandonedAttempt) { limit } else { 0 };
+        let limit = if !mutant!(ctx, ShowsAbandonedAttempt) { REQUESTS_MAX } else { 0 };
         let mut requests = Requests {
             unreceived: self.unreceived(ctx, cluster_view, sources),
             ..Requests::join(&lists, limit)
@@ -55,8 +54,7 @@ impl Write {
             is_settled(version) && Lineage::of_version(*dot, version) == *read
         };
         let replaced_eras = match self.stored_context().and_then(|context| context.parent.as_deref()) {
-            Some(_) if mutant!(ctx, EraForgetsWrites) => &[][..],
-            Some(parent) if !siblings.iter().any(is_settled_parent) => &parent.replaced_eras,
+            Some(parent) if !siblings.iter().any(is_settled_parent) => &parent.replaced_eras[..],
             _ => &[],
         };
         requests.add_eras(era_starts, replaced_eras);

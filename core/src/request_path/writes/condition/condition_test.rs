@@ -99,7 +99,7 @@ fn race(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) 
     send_both(cluster, puts, basis, None)
 }
 
-/// Like [`race`], but each node coordinates its own put, as it does for a retry after a timeout.
+/// Like [`race`], but as retries after a timeout, which avoid the first primary.
 fn race_apart(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) -> [Outcome; 2] {
     let timeout_ms = cluster.nodes[0].node_services.config.timeout_ms;
     send_both(cluster, puts, basis, Some(timeout_ms))
@@ -123,7 +123,10 @@ fn send_both(
             until: None,
             retry_of_ms_ago,
             may_be_retry: false,
+            lead_ms: None,
             store_by_ms: None,
+            entry: None,
+            session: None,
             operation: Operation::Put {
                 value: Bytes::from_static(value.as_bytes()),
                 content_type: None,
@@ -138,6 +141,10 @@ fn send_both(
         ticket
     });
     cluster.run();
+    // A round that is outbid backs off, and one that gets no answer asks the next replica.
+    while !tickets.iter().all(|ticket| cluster.outcomes.contains_key(ticket)) {
+        cluster.advance(10);
+    }
     let mut outcomes = tickets.map(|ticket| cluster.outcomes.remove(&ticket).unwrap());
     outcomes.sort_by_key(|outcome| !matches!(outcome, Outcome::Wrote(_)));
     outcomes
@@ -156,14 +163,6 @@ fn before_race(policy: &Policy, is_absent: bool) -> (Cluster, Basis) {
         false => Basis::Unchanged(cluster.wrote(0, Level::All, "a", Basis::Blind).context),
     };
     (cluster, basis)
-}
-
-/// The `siblings` of two replies, both of which are successes.
-fn reported(outcomes: [Outcome; 2]) -> [u32; 2] {
-    outcomes.map(|outcome| match outcome {
-        Outcome::Wrote(reply) => reply.siblings,
-        other => panic!("{other:?}"),
-    })
 }
 
 #[test]
@@ -205,21 +204,33 @@ fn two_nodes_have_one_winner() {
 }
 
 #[test]
-fn of_two_that_both_win_at_different_nodes_one_reply_says_so_even_if_their_values_are_equal() {
-    for (is_absent, second) in [(false, "c"), (true, "c"), (true, "b")] {
-        let (mut cluster, basis) = before_race(&Policy::Siblings, is_absent);
-        let counts = reported(race_apart(&mut cluster, [(0, "b"), (1, second)], &basis));
-        assert_eq!(counts.iter().max(), Some(&2), "{counts:?}");
+fn two_coordinators_have_one_winner() {
+    for (policy, is_absent) in BOTH.iter().flat_map(|policy| [(policy, false), (policy, true)]) {
+        for (first, second) in [(0, 1), (0, 2), (1, 2)] {
+            let (mut cluster, basis) = before_race(policy, is_absent);
+            cluster.link(first, second, false);
+            cluster.run();
+            let [won, lost] = race_apart(&mut cluster, [(first, "b"), (second, "c")], &basis);
+            assert!(matches!(won, Outcome::Wrote(_)), "{won:?}");
+            refused(lost);
+            let third = 3 - first - second;
+            assert_eq!(values(&cluster.get(third, Level::All)).len(), 1);
+        }
     }
 }
 
 #[test]
-fn without_the_second_read_both_winners_believe_that_they_are_alone() {
-    let (mut cluster, basis) = before_race(&Policy::Siblings, true);
-    for node in &mut cluster.nodes {
-        node.node_services.config.mutant = Some(crate::base::mutant::Mutant::RaceUnreported);
-    }
-    assert_eq!(reported(race_apart(&mut cluster, [(0, "b"), (1, "c")], &basis)), [1, 1]);
+fn late_retries_agree_on_one_proposer() {
+    let (mut cluster, basis) = before_race(&Policy::Lww, false);
+    let cluster_view = cluster.nodes[0].cluster_view();
+    let target = Target::new(cluster_view.metadata_service.by_name("k").unwrap(), &cluster.key);
+    let [second, third] = [1, 2].map(|place| cluster.index(cluster_view.primaries(&target)[place]));
+    let writes =
+        |cluster: &Cluster| [second, third].map(|node| cluster.nodes[node].node_services.counters.writes);
+    let before = writes(&cluster);
+    let [_, lost] = race_apart(&mut cluster, [(second, "b"), (third, "c")], &basis);
+    refused(lost);
+    assert_eq!(writes(&cluster), [before[0] + 2, before[1]]);
 }
 
 #[test]

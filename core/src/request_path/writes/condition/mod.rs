@@ -1,31 +1,14 @@
-//! Conditional writes, which take effect only if the key is unchanged since the client read it, or has no
-//! value.
+//! The checks of checked writes: the key is unchanged since the client read it, has no value, or has no edit that
+//! overlaps the write's own.
 //!
-//! ```text
-//!   read R replicas ─▶ does the condition hold? ── no ─▶ `Changed`, with nothing done
-//!                                │ yes
-//!                                ▼
-//!      active key: does it still hold, with newer writes? ── no ─▶ the same
-//!                                │ yes
-//!                                ▼
-//!                            the write
-//! ```
-//!
-//! With R + W > N, the check sees every write that was acknowledged before the request. Of two concurrent
-//! writes at one coordinator, one is rejected, and a datacenter normally has one coordinator for a key (see
-//! `coordinator::ranking`). At different coordinators both may succeed, because replicas do not agree beforehand.
-//!
-//! In an `lww` keyspace the later one then wins. Elsewhere they become siblings, so once W replicas hold a conditional
-//! write, its coordinator reads R replicas again. With R + W > N, the later of two such reads sees the other write, and
-//! at least one of the two replies counts more than one sibling.
+//! A round of Paxos makes them on the state of a majority (see `driver::checked`). Until the cluster's upgrade is
+//! finalized, a read of R replicas stands in for that, and two writes at different coordinators can both succeed.
 
+use super::Write;
 use super::driver::Read;
-use super::{AppliedWrite, Write};
 use crate::base::id::Millis;
-use crate::base::mutant::mutant;
-use crate::model::quorum::Count;
 use crate::model::request::{Basis, Problem};
-use crate::model::version::{Context, KeyState, Lineage, Parent, Shown, Siblings};
+use crate::model::version::{Context, KeyState, Lineage, Parent, Shown};
 use crate::request_path::admitted::PreReadResult;
 use crate::request_path::attempt::Found;
 use crate::request_path::cluster_view::ClusterView;
@@ -77,51 +60,67 @@ impl Condition {
 }
 
 impl Write {
-    /// Returns the read that the write's condition needs, if it has one.
+    /// Returns the read that the write's condition needs, if it has one and no round.
     pub(super) fn read_for_condition(
         &self,
         ctx: &StepContext,
         cluster_view: &ClusterView,
     ) -> Result<Option<Read>, Problem> {
-        if self.condition.is_none() {
+        if self.condition.is_none() || self.checked.is_some() {
             return Ok(None);
         }
         // The read times out just before the write would, so that the client gets the specific reason.
-        let mut read = Read::of_quorum(self, Millis(self.deadline.0.saturating_sub(1)).max(ctx.now));
-        if mutant!(ctx, ConditionOfOwnCopy) {
-            read.need.count = Count::Exactly(1);
-        }
+        let read = Read::of_quorum(self, Millis(self.deadline.0.saturating_sub(1)).max(ctx.now));
         read.check_possible(cluster_view, self)?;
         Ok(Some(read))
     }
 
-    /// Checks the condition against the result of the pre-read. Fails if fewer than R replicas replied.
-    pub(super) fn check_condition(
+    /// Checks the condition against the result of the read that stands in for a round.
+    pub(super) fn check_read(
         &mut self,
         cluster_view: &ClusterView,
-        pre_read: &PreReadResult,
+        read: &PreReadResult,
     ) -> Result<(), Problem> {
-        let Some(condition) = self.condition else { return Ok(()) };
-        pre_read.quorum.clone()?;
-        let found = &pre_read.state;
-        // A retry of a write that took effect has already met its condition.
-        if !matches!(self.find_in(found), Found::New) {
+        if self.condition.is_none() || self.checked.is_some() {
             return Ok(());
         }
-        let has_read = self.context.is_some();
-        let context = self.context.get_or_insert_with(Context::default);
-        // What the client saw was deleted, has expired, or has not arrived here yet.
-        let is_gone = condition == Condition::Unchanged && !found.is_live(pre_read.viewed_at);
-        if is_gone || !condition.holds(pre_read.viewed_at, context, found) {
-            return Err(Problem::Changed {
-                is_conclusive: false,
-                context: cluster_view.context_token_for_state(&pre_read.target, found, pre_read.viewed_at),
-            });
+        read.quorum.clone()?;
+        // A retry of a write that took effect has already met its condition.
+        if !matches!(self.find_in(&read.state), Found::New) {
+            return Ok(());
         }
-        if condition == Condition::Absent {
+        self.check(cluster_view, &read.state, read.viewed_at)
+    }
+
+    /// Returns whether the write's check fails on a state, as far as that shows without a merge.
+    pub(super) fn fails_on(&self, state: &KeyState, now: Millis) -> bool {
+        let blind = Context::default();
+        let context = self.context.as_ref().unwrap_or(&blind);
+        // What the client saw was deleted, has expired, or has not arrived here yet.
+        let is_gone = || !context.saw_no_value() && !state.is_live(now);
+        match self.condition {
+            Some(Condition::Absent) => state.is_live(now),
+            Some(Condition::Unchanged) => is_gone() || !Condition::Unchanged.holds(now, context, state),
+            None => self.merge_options().refuse_overlap && is_gone(),
+        }
+    }
+
+    /// Checks the write against the state of enough replicas.
+    pub(super) fn check(
+        &mut self,
+        cluster_view: &ClusterView,
+        found: &KeyState,
+        now: Millis,
+    ) -> Result<(), Problem> {
+        if self.fails_on(found, now) {
+            return Err(self.changed(cluster_view, found, now));
+        }
+        if self.condition == Some(Condition::Absent) {
+            let has_read = self.context.is_some();
+            let context = self.context.get_or_insert_with(Context::default);
             // The write supersedes the deletes that were found, besides those that its client saw.
-            let shown = pre_read.target.if_ancestors(|| Shown::Nothing);
-            let deletes = Context::of_state(found, pre_read.viewed_at, shown);
+            let shown = self.target.if_ancestors(|| Shown::Nothing);
+            let deletes = Context::of_state(found, now, shown);
             // If the client has read the key, the new value descends from what it read.
             if !has_read {
                 (context.parent, context.requests) = (deletes.parent, deletes.requests);
@@ -147,23 +146,34 @@ impl Write {
     ) -> Result<(), Problem> {
         let (Some(condition), Some(context)) = (self.condition, self.stored_context()) else { return Ok(()) };
         let wall = cluster_view.membership.wall_time(ctx.now);
-        if condition.holds(wall, context, state) || mutant!(ctx, ConditionReadOnce) {
+        if condition.holds(wall, context, state) {
+            Ok(())
+        } else {
+            Err(self.changed(cluster_view, state, wall))
+        }
+    }
+
+    /// Refuses a checked write that could not be merged with a version that its client has not seen. As a sibling, it
+    /// would be merged later, and could then undo that version.
+    pub(super) fn check_leaves_no_sibling(
+        &self,
+        cluster_view: &ClusterView,
+        state: &KeyState,
+        now: Millis,
+    ) -> Result<(), Problem> {
+        let (KeyState::Causal(siblings), Some(_), None) = (state, &self.checked, self.condition) else {
+            return Ok(());
+        };
+        let seen = self.seen();
+        if siblings.visible().all(|entry| entry.1.is_expired(now) || siblings.is_seen_in(&seen, entry)) {
             return Ok(());
         }
-        Err(Problem::Changed {
-            is_conclusive: false,
-            context: cluster_view.context_token_for_state(&self.target, state, wall),
-        })
+        Err(self.changed(cluster_view, state, now))
     }
-}
 
-impl AppliedWrite {
-    /// Counts the versions that a read after the write has found beside it.
-    pub(super) fn count_siblings(&mut self, found: &Siblings, now: Millis) {
-        // Versions with equal bytes count separately: two clients that take a lock often write the same value.
-        let concurrent = found.visible().filter(|entry @ (dot, version)| {
-            *dot != self.issued.dot && !found.is_seen_in(&self.seen, entry) && !version.is_expired(now)
-        });
-        self.siblings = self.siblings.max(1 + concurrent.count() as u32);
+    /// Returns the error for a write that `state` rules out. An earlier attempt may be stored on an unreachable node.
+    pub(super) fn changed(&self, cluster_view: &ClusterView, state: &KeyState, now: Millis) -> Problem {
+        let context = cluster_view.context_token_for_state(&self.target, state, now);
+        Problem::Changed { is_conclusive: false, context }
     }
 }

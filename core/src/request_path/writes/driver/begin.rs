@@ -1,6 +1,6 @@
 //! Starts a write, unless this node is already running an earlier attempt of it.
 
-use super::{Flow, Input, Pending, Preparing, Running, State, Write, Writes};
+use super::{Checked, Flow, Input, Pending, Preparing, Running, State, Write, Writes};
 use crate::base::id::ActorId;
 use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
@@ -30,7 +30,7 @@ impl Write {
         let Admitted { origin, target, need, sloppy, deadline, required } = admitted;
         debug_assert!(!matches!(origin, Origin::Scan { .. }), "a scan writes nothing");
         debug_assert!(
-            sloppy || required.primaries.contains(&ctx.config.node),
+            sloppy || cluster_view.holds(ctx.config.node, &target),
             "only a primary coordinates a strict write"
         );
         Write {
@@ -46,9 +46,11 @@ impl Write {
             context,
             merged_context: None,
             condition: None,
+            checked: None,
             change,
             edit: None,
             inputs: None,
+            began_at: ctx.now,
             deadline,
             until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
             details: ReplyDetails::default(),
@@ -92,7 +94,7 @@ impl Writes {
     ) {
         let origin = admitted.origin;
         if let Err(problem) = self.try_begin(ctx, cluster_view, admitted, request, kind) {
-            origin.refuse(ctx, cluster_view, problem);
+            origin.refuse(ctx, problem);
         }
     }
 
@@ -106,13 +108,13 @@ impl Writes {
     ) -> Result<(), Problem> {
         let (basis, request_id, change) = match request.operation.clone() {
             Operation::Put { value, content_type, basis, request_id, ttl_ms, base, .. } => {
-                let expires_at = time_to_live(cluster_view, &admitted.target, ttl_ms)?
+                let expires_at = time_to_live(&admitted.target, ttl_ms)
                     .map(|ttl_ms| cluster_view.membership.wall_time(ctx.now).after(ttl_ms));
                 (basis, request_id, Change::Put { value, content_type, receipt: None, expires_at, base })
             }
             Operation::Delete { basis, request_id } => (basis, request_id, Change::Delete { receipt: None }),
             Operation::Apply { op, context, request_id, options } => {
-                let change = of_operation(cluster_view, &admitted.target, op, options)?;
+                let change = of_operation(&admitted.target, op, options)?;
                 (context.map_or(Basis::Unsaid, Basis::Context), request_id, change)
             }
             Operation::Get { .. }
@@ -161,6 +163,7 @@ impl Writes {
             }
             None => self.may_begin(ctx, cluster_view, &write)?,
         }
+        write.checked = Checked::of(ctx, cluster_view, &write, kind);
         self.register(ctx, cluster_view, write, kind);
         Ok(())
     }
@@ -240,7 +243,6 @@ impl Writes {
             );
         }
         ctx.set_timer(write.deadline, Timer::Write(op));
-        self.shared.local_registers.track(&write);
         let preparing = Preparing {
             flow: Flow::new(kind, &write),
             pending: Pending::Key,

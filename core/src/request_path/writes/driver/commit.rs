@@ -2,14 +2,16 @@
 
 use super::{AppliedWrite, Flow, FlowContext, Input, Pending, State, Step, Write, Writes};
 use crate::base::id::{Dot, OpId};
+use crate::base::mutant::mutant;
 use crate::cluster::view::distinct;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::Problem;
 use crate::model::version::{DotSet, KeyState, Siblings};
 use crate::request_path::attempt::Found;
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::origin::Origin;
 use crate::request_path::writes::flows::{Commit, CommitContext, Lattice, release_dot, value_of};
-use crate::request_path::writes::{Change, DotIssuer, mutants};
+use crate::request_path::writes::{Change, DotIssuer};
 use crate::runtime::draft::{Applied, Applying, Destination, Draft, Issued, OperationStep};
 use crate::runtime::step::StepContext;
 
@@ -30,7 +32,7 @@ impl Writes {
         })
     }
 
-    fn try_apply(
+    pub(super) fn try_apply(
         &mut self,
         ctx: &mut StepContext,
         issuer: &mut DotIssuer,
@@ -38,12 +40,22 @@ impl Writes {
         op: OpId,
         applying: Option<&Applying>,
     ) -> Result<Applied, Problem> {
+        // A checked write that has seen the siblings would not replace their resolution, which could then undo it.
+        if self.writes.get(&op).is_some_and(|running| running.write.origins == [Origin::Owner])
+            && (draft.state().is_some_and(|state| state.open_proposal().is_some())
+                || self.has_checked_write(&draft.target.storage_key))
+        {
+            return Err(Problem::Stale { missing: Vec::new() });
+        }
         // If the write timed out while it waited, nothing is stored.
         let (Some(running), Some(state)) = (self.writes.get_mut(&op), draft.state()) else {
             return Ok(Applied::Done);
         };
         let (write, preparing) = running.preparing().expect("a write is applied once");
-        debug_assert_eq!(preparing.pending, Pending::Key, "a write is applied when it has asked for that");
+        debug_assert!(
+            matches!(preparing.pending, Pending::Key | Pending::Evaluation),
+            "a write is applied when it has asked for that"
+        );
         debug_assert_eq!(
             write.target.storage_key, draft.target.storage_key,
             "a write gets its own key's draft"
@@ -116,11 +128,15 @@ impl Writes {
         let flow_context = &mut FlowContext { ctx, cluster_view, shared: &mut self.shared, op, write };
         preparing.flow.prepare_reply(flow_context, state, &mut applied_write);
         applied_write.requests = state.seen_requests(applied_write.parent.as_deref());
+        if write.checked.is_some() {
+            preparing.wait_for(ctx, op, Pending::Round, None);
+            return write.await_choice(applied_write);
+        }
         draft.unsent.push(op);
         self.end_flow(ctx, cluster_view, op, applied_write);
     }
 
-    fn end_flow(
+    pub(super) fn end_flow(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
@@ -216,13 +232,15 @@ impl Write {
     /// Returns whether a state has, or has replaced, the attempt that got this dot. The dot may have left its context
     /// with a retired actor, which happens only once all replicas have seen it.
     fn is_in(&self, cluster_view: &ClusterView, state: &KeyState, issued: Issued) -> bool {
-        if state.covers(issued.dot, issued.stamp)
+        // A checked write has found that attempt in the history of this very state.
+        if self.checked.is_some()
+            || state.covers(issued.dot, issued.stamp)
             || matches!(self.find_in(state), Found::Applied(found) if found.dot == issued.dot)
         {
             return true;
         }
         let retired = cluster_view.gc_markers.collected_dots(&self.target.storage_key);
-        !state.is_empty() && retired.is_some_and(|dots| dots.contains(issued.dot))
+        !state.is_unwritten() && retired.is_some_and(|dots| dots.contains(issued.dot))
     }
 
     /// Returns the dot of an earlier attempt of this write, or `None` if the write is new and may take effect.
@@ -234,7 +252,8 @@ impl Write {
     ) -> Result<Option<Issued>, Problem> {
         if self.earlier.is_none() {
             self.may_take_effect(ctx, cluster_view)?;
-            self.earlier = self.earlier_dot(mutants::found(ctx, state, self.find_in(state)))?;
+            let found = if !mutant!(ctx, RetryGetsNewDot) { self.find_in(state) } else { Found::New };
+            self.earlier = self.earlier_dot(found)?;
         }
         Ok(self.earlier)
     }

@@ -5,6 +5,7 @@
 mod begin;
 #[cfg(test)]
 mod begin_test;
+mod checked;
 mod commit;
 mod outcome;
 mod probes;
@@ -12,6 +13,7 @@ mod reads;
 mod turns;
 
 pub(super) use begin::at_majority;
+pub(super) use checked::{Batch, Checked};
 pub(super) use probes::Probe;
 pub(super) use reads::{Read, SharedReads};
 pub(super) use turns::Turns;
@@ -21,7 +23,6 @@ use super::{Action, AppliedWrite, Write, Writes};
 use crate::base::id::{Millis, OpId, Ticket};
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
-use crate::model::request::Acks;
 use crate::protocol::event::Effect;
 use crate::request_path::admitted::log_level;
 use crate::request_path::cluster_view::ClusterView;
@@ -39,8 +40,6 @@ pub(super) enum State {
     Preparing(Preparing),
     /// It waits for its quorum. `replication` is set once the state has been sent.
     Replicating { applied_write: AppliedWrite, replication: Option<OpId> },
-    /// A conditional write has met its quorum, and waits for the read that counts its siblings.
-    Counting { applied_write: AppliedWrite, acks: Acks },
 }
 
 impl State {
@@ -48,9 +47,7 @@ impl State {
     fn issued(&self) -> Option<Issued> {
         match self {
             State::Preparing(_) => None,
-            State::Replicating { applied_write, .. } | State::Counting { applied_write, .. } => {
-                Some(applied_write.issued)
-            }
+            State::Replicating { applied_write, .. } => Some(applied_write.issued),
         }
     }
 }
@@ -80,6 +77,10 @@ enum Pending {
     },
     /// The plugin calls that the replica makes for an operation.
     Operation,
+    /// Its key's round, to apply it or to confirm the result.
+    Round,
+    /// Its round's state, which it gets in the next call of [`Writes::evaluate`].
+    Evaluation,
 }
 
 /// The write that a pending plugin call belongs to.
@@ -122,7 +123,7 @@ impl Writes {
             .step(&mut FlowContext { ctx, cluster_view, shared: &mut self.shared, op, write }, input)
         {
             Ok(step) => self.perform(ctx, cluster_view, op, step),
-            Err(problem) => self.refuse(ctx, cluster_view, op, problem),
+            Err(problem) => self.flow_failed(ctx, cluster_view, op, problem),
         }
     }
 
@@ -180,6 +181,17 @@ impl Writes {
                 Pending::Turn { finished: self.shared.turns.finished(&write.target.storage_key) },
                 Some(until),
             ),
+            Step::Load if write.checked.is_some() => {
+                let (target, deadline) = (write.target.clone(), write.deadline);
+                if self.batches.get(&target.storage_key).is_some_and(|batch| batch.is_at(op)) {
+                    self.actions.push(Action::Evaluate(target.storage_key));
+                    (Pending::Evaluation, None)
+                } else {
+                    let entry = write.request.as_ref().and_then(|it| it.entry).unwrap_or(ctx.config.node);
+                    self.actions.push(Action::Propose { write: op, target, deadline, entry });
+                    (Pending::Round, None)
+                }
+            }
             Step::Load | Step::LoadWith(_) | Step::LoadEmpty => {
                 let (target, destination) = (write.target.clone(), write.destination(ctx.config.node));
                 let needs_state = !matches!(step, Step::LoadEmpty);
@@ -237,7 +249,9 @@ impl Writes {
             // The write has got its turn (see `pass_turn`).
             Pending::Key => return self.perform(ctx, cluster_view, op, Step::Load),
             Pending::Probe => return self.send_probes(ctx, cluster_view, op),
-            Pending::Operation => unreachable!("the replica times an operation's calls"),
+            Pending::Operation | Pending::Round | Pending::Evaluation => {
+                unreachable!("this step has no timeout")
+            }
         };
         self.advance(ctx, cluster_view, op, input);
     }

@@ -2,19 +2,17 @@
 //!
 //! All requests that wait for the write get the same outcome, and its dot is recorded for retries.
 
-use super::{AppliedWrite, Pending, Read, Running, State, Write, Writes};
+use super::{AppliedWrite, Pending, Running, State, Write, Writes};
 use crate::base::id::OpId;
-use crate::base::mutant::mutant;
 use crate::model::catalog::Policy;
 use crate::model::recent::{Recent, RecentWrite, recent_id};
 use crate::model::request::{Acks, Operation, Outcome, Problem, Request, UncertainCause, WriteReply};
 use crate::model::version::context::SPANS_MAX;
-use crate::model::version::{Context, KeyState, squeezed};
+use crate::model::version::{Context, squeezed};
 use crate::protocol::event::{Effect, Notice};
-use crate::request_path::admitted::PreReadResult;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
-use crate::request_path::writes::{Displaced, RETRY_AFTER_MS, ReplyDetails};
+use crate::request_path::writes::{Action, Displaced, RETRY_AFTER_MS, ReplyDetails};
 use crate::runtime::draft::Issued;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
@@ -37,27 +35,38 @@ impl Writes {
         if let Some(next) = self.shared.turns.leave(&write.target.storage_key, op) {
             self.pass_turn(ctx, cluster_view, next, preparing.has_called);
         }
-        if let Some(issued) = write.earlier {
+        let problem = if write.was_proposed() {
+            ctx.counters.uncertain += 1;
+            Problem::unacknowledged(None, write.no_acks())
+        } else {
+            problem
+        };
+        // What a round has found may never be chosen.
+        if let Some(issued) = write.earlier.filter(|_| write.checked.is_none()) {
             ctx.counters.uncertain += 1;
             write.remember(cluster_view, &mut self.recent, issued);
             let problem = Problem::unacknowledged(Some(issued.dot), write.no_acks());
-            return write.end(ctx, cluster_view, op, Outcome::Failed(problem));
+            return write.end(ctx, op, Outcome::Failed(problem));
         }
         if let Some(attempt) = write.attempt {
             self.recent.forget(recent_id(attempt.id, &write.target.storage_key));
         }
-        write.end(ctx, cluster_view, op, Outcome::Failed(problem));
+        write.end(ctx, op, Outcome::Failed(problem));
     }
 
     fn remove(&mut self, op: OpId) -> Option<Running> {
         let running = self.writes.remove(&op)?;
         self.probes.remove(&op);
-        self.shared.local_registers.release(&running.write);
+        let storage_key = &running.write.target.storage_key;
+        if self.batches.get(storage_key).is_some_and(|batch| batch.is_at(op)) {
+            self.actions.push(Action::Evaluate(storage_key.clone()));
+        }
         Some(*running)
     }
 
     /// After a plan change, ends the writes without a dot for whose key this node has another role. Returns the
-    /// requests to route again, which are neither retries nor internal.
+    /// clients' requests to route again, except those whose earlier attempt is stored here. A write that this node has
+    /// proposed goes on as a retry.
     pub(crate) fn displace(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) -> Vec<Displaced> {
         let (own, mut ended, mut displaced) = (ctx.config.node, Vec::new(), Vec::new());
         for (op, running) in self.writes.iter_mut() {
@@ -71,10 +80,17 @@ impl Writes {
                 continue;
             }
             ended.push(*op);
-            if let (Some(request), None) = (&write.request, write.earlier) {
-                for origin in write.origins.drain(..).map(Origin::overtaken) {
-                    displaced.push(Displaced { origin, request: request.clone(), deadline: write.deadline });
-                }
+            let was_proposed = write.was_proposed();
+            let Some(mut request) = write.request.clone().filter(|_| write.earlier.is_none() || was_proposed)
+            else {
+                continue;
+            };
+            if was_proposed && !request.may_be_retry {
+                request.retry_of_ms_ago.get_or_insert(0);
+            }
+            for origin in write.origins.drain(..).map(Origin::overtaken) {
+                let origin = if was_proposed { origin.proposed() } else { origin };
+                displaced.push(Displaced { origin, request: request.clone(), deadline: write.deadline });
             }
         }
         for op in ended {
@@ -110,7 +126,6 @@ impl Writes {
                 );
                 (applied_write, acks.unwrap_or_else(|| write.no_acks()))
             }
-            State::Counting { applied_write, acks } => (applied_write, acks.clone()),
             State::Preparing(_) => unreachable!("a write without a dot is refused"),
         };
         ctx.counters.uncertain += 1;
@@ -121,10 +136,10 @@ impl Writes {
             context: write.context_token(cluster_view, applied_write),
             acks,
         };
-        write.end(ctx, cluster_view, op, Outcome::Failed(problem));
+        write.end(ctx, op, Outcome::Failed(problem));
     }
 
-    /// Replies to a write that has met its quorum, after a second read if it may have raced (see `condition`).
+    /// Replies to a write that has met its quorum.
     pub(crate) fn quorum_met(
         &mut self,
         ctx: &mut StepContext,
@@ -132,45 +147,10 @@ impl Writes {
         op: OpId,
         acks: Acks,
     ) {
-        let Some(Running { write, state: State::Replicating { applied_write, .. } }) = self.remove(op) else {
+        let Some(Running { mut write, state: State::Replicating { applied_write, .. } }) = self.remove(op)
+        else {
             unreachable!("a write is acknowledged only while it is replicated");
         };
-        if write.condition.is_none() || write.is_conditional_register() || mutant!(ctx, RaceUnreported) {
-            return self.succeed(ctx, cluster_view, op, write, applied_write, acks);
-        }
-        let read = Read::of_quorum(&write, write.deadline.max(ctx.now));
-        self.actions.push(read.into_action(cluster_view, op, &write));
-        self.writes.insert(op, Box::new(Running { write, state: State::Counting { applied_write, acks } }));
-    }
-
-    /// Handles the second read. Without R replies it is unknown whether the write raced, so its outcome is uncertain.
-    pub(super) fn siblings_counted(
-        &mut self,
-        ctx: &mut StepContext,
-        cluster_view: &ClusterView,
-        op: OpId,
-        read: &PreReadResult,
-    ) {
-        let (Ok(()), KeyState::Causal(found)) = (&read.quorum, &read.state) else {
-            return self.leave_uncertain(ctx, cluster_view, op);
-        };
-        let Some(Running { write, state: State::Counting { mut applied_write, acks } }) = self.remove(op)
-        else {
-            unreachable!("siblings are counted only after the quorum is met");
-        };
-        applied_write.count_siblings(found, read.viewed_at);
-        self.succeed(ctx, cluster_view, op, write, applied_write, acks);
-    }
-
-    fn succeed(
-        &mut self,
-        ctx: &mut StepContext,
-        cluster_view: &ClusterView,
-        op: OpId,
-        mut write: Write,
-        applied_write: AppliedWrite,
-        acks: Acks,
-    ) {
         write.remember(cluster_view, &mut self.recent, applied_write.issued);
         if write.origins.contains(&Origin::Owner) {
             ctx.counters.write_backs += 1;
@@ -190,7 +170,7 @@ impl Writes {
             answer,
             missed_read_quorum,
         };
-        write.end(ctx, cluster_view, op, Outcome::Wrote(reply));
+        write.end(ctx, op, Outcome::Wrote(reply));
     }
 }
 
@@ -216,16 +196,25 @@ impl Write {
         let saw_deleted = matches!(self.request, Some(Request { operation: Operation::Delete { .. }, .. }));
         let (parent, requires) = (applied_write.parent.clone(), applied_write.requires);
         let (marks, requests) = (applied_write.marks.clone(), applied_write.requests.clone());
-        let context =
-            Context { seen, stamp, parent, requests, marks, saw_deleted, requires, ..Context::default() };
+        let context = Context {
+            seen,
+            stamp,
+            created: applied_write.created,
+            parent,
+            requests,
+            marks,
+            saw_deleted,
+            requires,
+            ..Context::default()
+        };
         cluster_view.context_token(&self.target, &context)
     }
 
     /// Clears the write's timer and replies to all of its origins.
-    fn end(&self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, outcome: Outcome) {
+    fn end(&self, ctx: &mut StepContext, op: OpId, outcome: Outcome) {
         ctx.clear_timer(self.deadline, Timer::Write(op));
         for (origin, outcome) in self.origins.iter().zip(std::iter::repeat_n(outcome, self.origins.len())) {
-            origin.answer(ctx, cluster_view, outcome);
+            origin.answer(ctx, outcome);
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The reads that writes make of other replicas. Each flow says why it needs one.
 
-use super::{Action, Input, State, Write, Writes};
+use super::{Action, Input, Write, Writes};
 use crate::base::id::{Millis, OpId};
 use crate::model::quorum::{Count, Need, Scope};
 use crate::model::request::Problem;
 use crate::model::version::{Context, DotSet};
 use crate::request_path::admitted::{Admitted, PreReadResult};
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::coverage::{Coverage, SessionWrites};
 use crate::request_path::origin::Origin;
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
@@ -55,11 +56,22 @@ impl Read {
         let Read { need, sloppy, deadline, at_least } = self;
         let (target, required) = (write.target.clone(), cluster_view.requirement(&write.target, need));
         let admitted = Admitted { origin: Origin::Write, target, need, sloppy, deadline, required };
-        Action::PreRead { write: op, admitted, at_least: Context { seen: at_least, ..Context::default() } }
+        let at_least = Context { seen: at_least, ..Context::default() };
+        Action::PreRead {
+            write: op,
+            admitted,
+            coverage: Coverage { at_least, session: write.session(cluster_view) },
+        }
     }
 }
 
 impl Write {
+    /// Returns the earlier writes of its client that a patch must follow.
+    pub(crate) fn session(&self, cluster_view: &ClusterView) -> Option<Box<SessionWrites>> {
+        let session = self.request.as_ref()?.session.as_ref()?;
+        Some(SessionWrites::of(cluster_view, &self.target, session))
+    }
+
     pub(crate) fn read_scope(&self) -> Scope {
         if self.need.scope == Scope::Local { Scope::Local } else { Scope::Global }
     }
@@ -114,10 +126,10 @@ impl Writes {
     ) {
         let storage_key = &read.target.storage_key;
         let Some(Readers { running, mut next }) = self.shared_reads.finish(storage_key, op) else {
-            return match self.writes.get(&op).map(|running| &running.state) {
-                Some(State::Counting { .. }) => self.siblings_counted(ctx, cluster_view, op, &read),
-                _ => self.advance(ctx, cluster_view, op, Input::Read(&read)),
-            };
+            if let Some(batch) = self.batches.get_mut(storage_key).filter(|batch| batch.is_at(op)) {
+                batch.learn(ctx, &read.state);
+            }
+            return self.advance(ctx, cluster_view, op, Input::Read(&read));
         };
         for op in running {
             self.advance(ctx, cluster_view, op, Input::Read(&read));

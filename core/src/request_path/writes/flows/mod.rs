@@ -23,10 +23,9 @@ use crate::model::version::KeyState;
 use crate::request_path::admitted::PreReadResult;
 use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
-use crate::runtime::draft::{Applied, Applying, Draft, Issued};
+use crate::runtime::draft::{Applied, Applying, Destination, Draft, Issued};
 use crate::runtime::step::StepContext;
 use document::Document;
-use register::LocalRegisters;
 
 pub(super) enum Flow {
     Plain,
@@ -91,7 +90,6 @@ pub(super) enum Commit<Next> {
 pub(crate) struct Shared {
     last_dots: LastDots,
     pub(super) full_reads: super::full_reads::FullReads,
-    pub(super) local_registers: LocalRegisters,
     pub(super) turns: Turns,
     pub(crate) shown_values: ShownValues,
 }
@@ -117,6 +115,39 @@ pub(super) struct CommitContext<'a, 'c, 'i> {
 impl FlowContext<'_, '_> {
     fn wall(&self) -> Millis {
         self.cluster_view.membership.wall_time(self.ctx.now)
+    }
+
+    /// Returns the read of a write that goes on however few primaries answer, unless it could learn nothing.
+    fn catch_up(&self) -> Option<Read> {
+        let is_needed = !self.is_disk_full() && !self.is_own_copy_enough();
+        is_needed.then(|| Read::of_reachable(self.ctx, self.cluster_view, self.write))
+    }
+
+    /// A full disk still takes a delete, but not what a read would find.
+    fn is_disk_full(&self) -> bool {
+        self.cluster_view.membership.full_disks.contains(&self.ctx.config.node)
+    }
+
+    fn is_own_copy_enough(&self) -> bool {
+        let target = &self.write.target;
+        let slot = (target.entry.id, target.token.slot());
+        target.entry.settings.r <= 1 && self.is_primary() && self.cluster_view.has_complete_data(slot, true)
+    }
+
+    fn is_primary(&self) -> bool {
+        self.write.destination(self.ctx.config.node) == Destination::Object
+    }
+
+    /// Returns what a read has found, unless it has merged that into the local copy itself.
+    fn unmerged(&self, read: &PreReadResult) -> Option<Box<KeyState>> {
+        // A read repairs only the copy of a primary, and only if it has succeeded.
+        let is_repaired = self.is_primary() && read.quorum.is_ok() && read.caught_up.is_ok();
+        (!is_repaired && !read.state.is_empty()).then(|| Box::new(read.state.clone()))
+    }
+
+    /// Returns the step that loads the key, with what a read has found.
+    fn load_after(&self, read: &PreReadResult) -> Step {
+        self.unmerged(read).map_or(Step::Load, Step::LoadWith)
     }
 
     /// Returns the nodes that may have a write of the key, and have not answered a read. During a membership change

@@ -1,7 +1,7 @@
 //! A write that replaces the siblings that its client saw, and leaves the others.
 //!
 //! ```text
-//!   (validate) ─▶ (read for a condition) ─▶ load ─▶ commit
+//!   (validate) ─▶ (read) ─▶ load ─▶ commit
 //! ```
 //!
 //! This is every write of a `siblings` or resolver keyspace, except for the puts that `document` merges first.
@@ -10,29 +10,31 @@ use super::{AppliedWrite, Change, Commit, CommitContext, FlowContext, Input, Ste
 use crate::base::id::{Dot, Millis};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
-use crate::model::catalog::{DeleteSemantics, Protocol};
+use crate::model::catalog::DeleteSemantics;
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
 use crate::model::version::{
-    Deletion, DotSet, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Past, RequestMark, Shown, Siblings, Version,
-    filled,
+    Context, Deletion, DotSet, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Past, RequestMark, Shown, Siblings,
+    Version, filled,
 };
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::attempt::context_hash;
 use crate::request_path::cluster_view::ClusterView;
-use crate::request_path::writes::ancestors::{lists_requests, replaced_by};
-use crate::request_path::writes::mutants;
+use crate::request_path::writes::ancestors::replaced_by;
+use crate::request_path::writes::condition::Condition;
 use crate::runtime::draft::{Applied, Draft, Issued};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
 pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
     match input {
+        Input::Start if needs_current_state(cx) => Ok(cx.catch_up().map_or(Step::Load, Step::Read)),
         Input::Start => {
             Ok(cx.write.read_for_condition(cx.ctx, cx.cluster_view)?.map_or(Step::Load, Step::Read))
         }
+        Input::Read(read) if needs_current_state(cx) => Ok(cx.load_after(read)),
         Input::Read(read) => {
-            cx.write.check_condition(cx.cluster_view, read)?;
+            cx.write.check_read(cx.cluster_view, read)?;
             Ok(Step::Load)
         }
         Input::Loaded(state) if cx.write.is_outdated_resolution(cx.cluster_view, state) => {
@@ -44,13 +46,32 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
     }
 }
 
+/// Returns whether a write without a condition would go wrong on a copy that has missed writes.
+fn needs_current_state(cx: &FlowContext) -> bool {
+    // A retry must find its first attempt. A patch reads later in any case. A rerun's client has just read, and a second
+    // read would make it lose every race for a busy field.
+    let seeks_attempt = cx.write.is_retry() && !cx.write.is_patch() && !cx.write.is_rerun();
+    cx.write.condition.is_none() && (seeks_attempt || is_delete_of_document(cx.write, cx.cluster_view))
+}
+
+/// Returns whether the write is a merged delete of a document that loses to concurrent edits.
+fn is_delete_of_document(write: &Write, cluster_view: &ClusterView) -> bool {
+    matches!(write.change, Change::Delete { receipt: None })
+        && write.checked.is_none()
+        && write.target.entry.settings.delete_semantics == DeleteSemantics::UpdateWins
+        && cluster_view.merges_at_write(&write.target.entry)
+}
+
 /// Checks the write against the state, issues a dot, and supersedes what the client saw.
 pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem> {
     let CommitContext { ctx, issuer, shared, write, draft } = cx;
     let state = draft.state().expect("a write is applied to a loaded draft");
     let wall = issuer.membership.wall_time(ctx.now);
+    write.check_is_new(ctx, &issuer.cluster_view(), state)?;
     write.recheck_condition(ctx, &issuer.cluster_view(), state)?;
+    write.check_leaves_no_sibling(&issuer.cluster_view(), state, wall)?;
     let (known, mut seen) = (state.seen(), write.seen());
+    let created = created(write, &issuer.cluster_view(), state, wall);
     issuer.observe(ctx, draft, &seen, &known);
     if seen.first_attempts() > 0 && seen.without(&[FIRST_ATTEMPTS]).within(&known) {
         // The key has the client's retries, so GC has retired the dots that it lacks. A client that never reads would
@@ -58,16 +79,11 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
         seen = seen.intersection(&known);
     }
     check_sibling_limit(&issuer.cluster_view(), wall, draft, &seen, &write.change)?;
-    let Some(issued) = issuer.issue(ctx, &mut shared.last_dots, draft, &known) else {
+    let Some(issued) = issuer.issue_for(ctx, write, &mut shared.last_dots, draft, &known) else {
         return Ok(Commit::Needs(Applied::NoDot));
     };
     let Some(KeyState::Causal(siblings)) = draft.state_mut() else { unreachable!("a keyspace has one kind") };
-    let may_cover = write.target.entry.settings.ancestors == 0 || lists_requests(&issuer.cluster_view());
-    let mark = if may_cover {
-        cover_earlier_attempts(write, ctx, &issuer.cluster_view(), &known, &mut seen)
-    } else {
-        write.mark()
-    };
+    let mark = cover_earlier_attempts(write, ctx, &known, &mut seen);
     let settings = &write.target.entry.settings;
     // A resolver's delete can be undone, so it leaves the log as it is.
     let deletion = match (&write.change, settings.conflict_log_ms) {
@@ -77,22 +93,33 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     let delete_wins = settings.delete_semantics == DeleteSemantics::DeleteWins;
     let ancestry =
         write.ancestry(ctx, &issuer.cluster_view(), &shared.shown_values, siblings, (issued, mark));
-    let version = Version { ancestry, ..write.change.take_version(issued.stamp, mark) };
+    let version = Version { created, ancestry, ..write.change.take_version(issued.stamp, mark) };
     let parent = version.ancestry.as_ref().map(|ancestry| {
         let shown = Shown::of(version.content.value().map(|value| &value[..]));
         let lineage = ancestry.lineage.clone().for_client(version.defers_era());
         Box::new(Parent::with_eras(lineage, shown, version.replaced_eras()))
     });
-    let replaced = mutants::superseded(ctx, &known).or_else(|| replaced_by(ctx, &version, siblings, &seen));
+    let replaced = if !mutant!(ctx, ContextIgnored) {
+        replaced_by(ctx, &version, siblings, &seen)
+    } else {
+        Some(DotSet::new())
+    };
+    let before = is_delete_of_document(write, &issuer.cluster_view()).then(|| siblings.clone());
     siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
+    if let Some(before) = before.filter(|_| outlasts_delete(siblings, write, wall)) {
+        *siblings = before.clone();
+        return Err(write.changed(&issuer.cluster_view(), &KeyState::Causal(before), wall));
+    }
     if let Some(deletion) = deletion
         && (delete_wins || siblings.visible().all(|(_, version)| version.is_gone(wall)))
     {
         let (keyspace, key) = (write.target.entry.name.clone(), write.target.key.clone());
-        ctx.effects.push(Effect::Notice(Notice::Deleted { keyspace, key, deletion: Box::new(deletion) }));
+        write.notify_once_chosen(ctx, Notice::Deleted { keyspace, key, deletion: Box::new(deletion) });
     }
-    // A primary that has been cut off may still return with another attempt of a replaced request.
-    siblings.forget_requests(write.settled_at(ctx, issuer.membership));
+    let settled_at = write.settled_at(ctx, issuer.membership);
+    if siblings.done().has_surplus(settled_at) && !write.awaits_attempts(ctx, &issuer.cluster_view()) {
+        siblings.forget_requests(settled_at);
+    }
     let spans = siblings.seen().spans().len();
     if spans >= SPANS_ALERT {
         ctx.counters.large_contexts += 1;
@@ -105,13 +132,49 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     let applied_write =
         AppliedWrite::new(issued, seen_after(ctx, seen, &known, issued), siblings.len_distinct(wall));
     draft.changed(None);
-    Ok(Commit::Done(AppliedWrite { parent, ..applied_write }))
+    Ok(Commit::Done(AppliedWrite { parent, created, ..applied_write }))
+}
+
+/// Returns whether a delete has left a value that may build on what its client saw. A document cannot be taken apart,
+/// so one unseen edit keeps all of it.
+fn outlasts_delete(after: &Siblings, write: &Write, wall: Millis) -> bool {
+    let seen = write.context.as_ref().map(Context::required).unwrap_or_default();
+    after.visible().filter(|(_, version)| !version.is_gone(wall)).any(|(dot, version)| {
+        let lineage = Lineage::of_version(*dot, version);
+        lineage.era.is_some() || !lineage.dots.intersection(&seen).is_empty()
+    })
+}
+
+/// Returns when the key of a write to `state` was created.
+fn created(write: &Write, cluster_view: &ClusterView, state: &KeyState, wall: Millis) -> Millis {
+    let (stored, context) = (state.created(wall), write.context.as_ref());
+    if let Some(merged) = &write.merged_context
+        && merged.parent.as_ref().is_some_and(|parent| parent.shown != Shown::Nothing)
+    {
+        return stored;
+    }
+    let has_ended = |context: &Context| !state.is_live(wall) && context.is_within(state);
+    match context {
+        Some(context)
+            if !context.saw_no_value()
+                && !has_ended(context)
+                && write.condition != Some(Condition::Absent) =>
+        {
+            context.created
+        }
+        _ => cluster_view.creation_after(
+            &write.target,
+            context.map_or(stored, |it| it.created.max(stored)),
+            wall,
+        ),
+    }
 }
 
 /// Shortens the reply's context. A retry gets the context that its earlier attempt would have got.
 pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &mut AppliedWrite) {
     let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
     if let Some(earlier) = cx.write.earlier {
+        applied_write.created = state.created(cx.cluster_view.membership.wall_time(cx.ctx.now));
         if let Some(mark) = siblings
             .mark_of(earlier.dot)
             .filter(|mark| cx.write.mark().is_some_and(|own| own.request() == mark.request()))
@@ -136,26 +199,15 @@ pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &
 fn cover_earlier_attempts(
     write: &Write,
     ctx: &StepContext,
-    cluster_view: &ClusterView,
     known: &DotSet,
     seen: &mut DotSet,
 ) -> Option<RequestMark> {
-    let (attempt, protocol) = (write.attempt?, cluster_view.metadata_service.catalog().protocol());
-    let mark = attempt.mark();
-    let may_cover = attempt.is_retry() && known.has_room_for_first_attempt();
-    let stored = if protocol >= Protocol::V9 {
-        let mark = mark.with_context(context_hash(write.request.as_ref()?));
-        // An attempt that arrives after a later one must not be covered at once.
-        let lowest = known.uncovered_rank(mark).max(seen.uncovered_rank(mark));
-        mark.with_rank(if may_cover { attempt.rank().max(lowest) } else { lowest })
-    } else if known.contains(mark.dot())
-        || seen.contains(mark.dot())
-        || (may_cover && protocol >= Protocol::V8)
-    {
-        mark.of_retry()
-    } else {
-        return Some(mark);
-    };
+    let attempt = write.attempt?;
+    let mark = attempt.mark().with_context(context_hash(write.request.as_ref()?));
+    let may_cover = write.is_retry() && known.has_room_for_first_attempt();
+    // An attempt that arrives after a later one must not be covered at once.
+    let lowest = known.uncovered_rank(mark).max(seen.uncovered_rank(mark));
+    let stored = mark.with_rank(if may_cover { attempt.rank().max(lowest) } else { lowest });
     if !mutant!(ctx, RetryKeepsFirstAttempt) {
         seen.join(&stored.earlier_attempts());
     }
@@ -208,10 +260,7 @@ fn check_sibling_limit(
     let Some(state @ KeyState::Causal(siblings)) = draft.state() else { return Ok(()) };
     let limit = draft.target.entry.settings.siblings_max;
     let count = siblings.len_distinct(now) as u32;
-    let is_blind = match mutant!(cluster_view.config, StaleContextPassesLimit) {
-        false => !siblings.iter().any(|(dot, _)| seen.contains(*dot)),
-        true => seen.is_empty(),
-    };
+    let is_blind = !siblings.iter().any(|(dot, _)| seen.contains(*dot));
     let is_one_too_many = is_blind && count >= limit;
     let is_same = |(dot, version): &(Dot, Version), value: &Bytes| {
         !seen.contains(*dot) && version.content.value() == Some(value)
@@ -222,8 +271,7 @@ fn check_sibling_limit(
     };
     let after = siblings.size_bytes(seen) + put_bytes;
     let grows = put_bytes > 0 && after > siblings.size_bytes(&DotSet::new());
-    let is_too_large =
-        grows && after > CLIENT_STATE_BYTES_MAX && !mutant!(cluster_view.config, KeyOutgrowsRecord);
+    let is_too_large = grows && after > CLIENT_STATE_BYTES_MAX;
     if !is_one_too_many && !is_too_large {
         return Ok(());
     }

@@ -1,38 +1,35 @@
-//! A write to an `lww` key. The new state is the write alone, because storage keeps the maximum (R15).
+//! A write to an `lww` key. Unless it is checked, it needs no stored state, because storage keeps the maximum (R15).
 //!
 //! ```text
-//!   (read for a condition, or for a timestamp) ─▶ commit to an empty draft
+//!   (read for a timestamp or a late retry) ─▶ commit to an empty draft
 //! ```
 
-use super::{AppliedWrite, CommitContext, FlowContext, Input, Read, Step, Write};
-use crate::base::id::Millis;
+use super::{AppliedWrite, CommitContext, FlowContext, Input, Read, Step};
 use crate::base::mutant::mutant;
-use crate::model::catalog::{KeyspaceEntry, Policy};
+use crate::model::catalog::KeyspaceEntry;
 use crate::model::quorum::Count;
 use crate::model::request::Problem;
 use crate::model::version::{KeyState, Register, Stamp};
-use crate::request_path::cluster_view::ClusterView;
-use crate::request_path::writes::Condition;
 use crate::request_path::writes::change::Change;
 use crate::runtime::draft::Issued;
-use bytes::Bytes;
-use std::collections::BTreeMap;
 
 pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
     match input {
+        Input::Start if cx.write.checked.is_some() => Ok(Step::Load),
         Input::Start => {
-            let read =
-                cx.write.read_for_condition(cx.ctx, cx.cluster_view)?.or_else(|| read_for_timestamp(cx));
+            let read = cx.write.read_for_condition(cx.ctx, cx.cluster_view)?;
+            let read = read.or_else(|| read_for_timestamp(cx)).or_else(|| read_for_late_retry(cx));
             Ok(read.map_or(Step::LoadEmpty, Step::Read))
         }
         Input::Read(read) => {
-            cx.write.check_condition(cx.cluster_view, read)?;
+            cx.write.check_read(cx.cluster_view, read)?;
             cx.write.earlier = cx.write.earlier_dot(cx.write.find_in(&read.state))?;
             if cx.write.earlier.is_some() {
                 return Ok(Step::Load);
             }
+            cx.write.check_is_new(cx.ctx, cx.cluster_view, &read.state)?;
             order_after(cx, &read.state)?;
-            Ok(Step::LoadEmpty)
+            Ok(if cx.write.condition.is_some() { Step::Load } else { Step::LoadEmpty })
         }
         Input::Loaded(_) => Ok(Step::Commit),
         Input::Repeated(_, issued) => Ok(Step::Resend(issued)),
@@ -54,9 +51,17 @@ fn read_for_timestamp(cx: &FlowContext) -> Option<Read> {
     Some(Read::best_effort(cx.ctx, cx.write, overlapping.min(cx.cluster_view.count_reachable(&primaries))))
 }
 
+/// Returns the read of a retry whose timestamp may not lose to what has replaced its first attempt: a delete that no
+/// longer exists, or a write that followed within the retry's delay.
+fn read_for_late_retry(cx: &FlowContext) -> Option<Read> {
+    let is_late = cx.write.may_be_collected(cx.ctx, cx.cluster_view)
+        || cx.write.unordered_times(cx.ctx, cx.cluster_view).is_some();
+    is_late.then(|| Read::of_reachable(cx.ctx, cx.cluster_view, cx.write))
+}
+
 /// Continues as if the client had seen the version that was found.
 fn order_after(cx: &mut FlowContext, found: &KeyState) -> Result<(), Problem> {
-    let KeyState::Lww(Register { winner: Some((_, version)) }) = found else { return Ok(()) };
+    let KeyState::Lww(Register { winner: Some((_, version)), .. }) = found else { return Ok(()) };
     if KeyspaceEntry::is_log_name(&cx.write.target.entry.name)
         && let Change::Put { expires_at, .. } = &mut cx.write.change
     {
@@ -75,93 +80,28 @@ fn order_after(cx: &mut FlowContext, found: &KeyState) -> Result<(), Problem> {
 
 /// Stores the write with a timestamp above everything that its client saw.
 pub(super) fn commit(cx: &mut CommitContext) -> Result<AppliedWrite, Problem> {
-    let CommitContext { ctx, issuer, shared, write, draft } = cx;
-    debug_assert!(
-        draft.state().is_some_and(KeyState::is_empty),
-        "R15: an `lww` key is written without a read"
-    );
+    let CommitContext { ctx, issuer, write, draft, .. } = cx;
+    let state = draft.state_mut().expect("a write is applied to a loaded draft");
+    write.recheck_condition(ctx, &issuer.cluster_view(), state)?;
     let wall = issuer.membership.wall_time(ctx.now);
-    if !mutant!(ctx, ConditionReadOnce) {
-        shared.local_registers.check(&issuer.cluster_view(), wall, write)?;
-    }
     let seen = write.context.as_ref().and_then(|context| context.stamp);
     let after = seen.filter(|_| !mutant!(ctx, ClockAlone)).unwrap_or_default();
     let collected = issuer.gc_markers.collected_stamp(&write.target);
-    let attempt = write.attempt.filter(|_| !mutant!(ctx, RetryElsewhereTakesEffect));
-    // A retry is timestamped as of its first attempt, so that later writes still win over it.
-    let first_sent_at = attempt.and_then(|attempt| attempt.first_sent_at(wall));
-    let backdated = first_sent_at.map(|at| Stamp { millis: at.0, logical: 0 }.max(after.next()));
+    // A retry is timestamped as of its first attempt, so that later writes still win over it. Of the possible times it
+    // takes the last, so that it beats the writes that preceded its call.
+    let first_sent = write.first_sent(ctx, &issuer.cluster_view());
+    let backdated = first_sent.map(|sent| Stamp { millis: sent.end().0, logical: 0 }.max(after.next()));
     if backdated.is_some_and(|stamp| stamp <= collected) {
         // The first attempt may have taken effect and been deleted since.
         return Err(write.first_attempt_unknown());
     }
-    let dot = issuer.membership.issue_register_dot(ctx);
+    let dot = write.checked_dot().unwrap_or_else(|| issuer.membership.issue_register_dot(ctx));
     // The timestamp must also exceed that of a collected delete, which is no longer stored.
     let stamp = issuer.membership.issue_stamp(wall, after.max(collected));
     let issued = Issued { dot, previous: 0, stamp: backdated.map_or(stamp, |first| stamp.min(first)) };
     let register = Register::of(dot, write.change.take_version(issued.stamp, write.mark()));
-    shared.local_registers.record(&write.target.storage_key, &register);
-    draft.replace(KeyState::Lww(register), None);
+    let reused = state.sync(&KeyState::Lww(register));
+    debug_assert!(reused.is_empty(), "a register reports no dots");
+    draft.changed(None);
     Ok(AppliedWrite::new(issued, issued.claim(), 1))
-}
-
-/// The newest register that this node has written, for each `lww` key with a conditional write in progress.
-/// No loaded state orders two writes of a register, so both could otherwise pass their condition.
-#[derive(Default)]
-pub(in crate::request_path::writes) struct LocalRegisters(BTreeMap<Bytes, LocalRegister>);
-
-#[derive(Default)]
-struct LocalRegister {
-    conditional_writes: usize,
-    newest: Register,
-}
-
-impl LocalRegisters {
-    /// Starts to track the key of `write`, if it is a conditional write of a register.
-    pub(crate) fn track(&mut self, write: &Write) {
-        if write.is_conditional_register() {
-            self.0.entry(write.target.storage_key.clone()).or_default().conditional_writes += 1;
-        }
-    }
-
-    /// Undoes [`LocalRegisters::track`] when the write ends.
-    pub(crate) fn release(&mut self, write: &Write) {
-        let key = &write.target.storage_key;
-        if let Some(local) = self.0.get_mut(key).filter(|_| write.is_conditional_register()) {
-            local.conditional_writes -= 1;
-            if local.conditional_writes == 0 {
-                self.0.remove(key);
-            }
-        }
-    }
-
-    /// Records a register that this node has just written.
-    fn record(&mut self, storage_key: &Bytes, register: &Register) {
-        if let Some(local) = self.0.get_mut(storage_key) {
-            local.newest.sync(register);
-        }
-    }
-
-    /// Refuses `write` if this node has written a register that its read did not see and that breaks its condition.
-    fn check(&self, cluster_view: &ClusterView, now: Millis, write: &Write) -> Result<(), Problem> {
-        let (Some(condition), Some(context), Some(local)) =
-            (write.condition, &write.context, self.0.get(&write.target.storage_key))
-        else {
-            return Ok(());
-        };
-        let newest = KeyState::Lww(local.newest.clone());
-        if Condition::Unchanged.holds(now, context, &newest) || condition.holds(now, context, &newest) {
-            return Ok(());
-        }
-        Err(Problem::Changed {
-            is_conclusive: false,
-            context: cluster_view.context_token_for_state(&write.target, &newest, now),
-        })
-    }
-}
-
-impl Write {
-    pub(crate) fn is_conditional_register(&self) -> bool {
-        self.condition.is_some() && self.target.entry.settings.policy == Policy::Lww
-    }
 }

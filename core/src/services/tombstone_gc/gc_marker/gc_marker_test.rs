@@ -20,6 +20,7 @@ fn version(millis: u64, value: Option<&'static str>) -> Version {
         request: None,
         receipt: None,
         expires_at: None::<Millis>,
+        created: Millis(0),
         ancestry: None,
     }
 }
@@ -60,7 +61,7 @@ fn nothing_that_a_gc_marker_covers_comes_back() {
 fn expired_value_remains_the_same_write() {
     let expired = Version { expires_at: Some(Millis(5)), ..version(1, Some("old")) };
     let gc_marker = gc_marker(KeyState::Lww(Register::of(dot(1, 1), expired.clone())), GcAction::Remove);
-    let KeyState::Lww(Register { winner: Some((_, remains)) }) = gc_marker.remains() else { panic!() };
+    let KeyState::Lww(Register { winner: Some((_, remains)), .. }) = gc_marker.remains() else { panic!() };
     assert!(remains.is_same_write(&expired));
 }
 

@@ -7,7 +7,9 @@
 mod packing;
 
 use crate::base::id::{Dot, Millis, OpId};
-use crate::model::version::{Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings, codec};
+use crate::model::version::{
+    Consensus, DONE_USUAL, Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings, codec,
+};
 use crate::protocol::event::Record;
 use crate::protocol::message::tombstone_gc::GcAction;
 use std::sync::Arc;
@@ -133,11 +135,6 @@ impl GcMarker {
         }
     }
 
-    /// Retires dead actors from a lattice without a checkpoint. Only used by `Mutant::RetireAtOnce`.
-    pub(super) fn retires_at_once(&mut self, state: &KeyState) {
-        self.retirement = Retirement::new(state, &self.outline, &self.fate, true);
-    }
-
     /// Returns the latest retirement that is in effect.
     fn in_force(&self) -> Option<&Arc<Retirement>> {
         if self.closed { self.retirement.as_ref() } else { self.earlier.last() }
@@ -183,6 +180,15 @@ impl GcMarker {
         self.closed && self.fate == GcAction::Remove
     }
 
+    /// See [`super::GcMarkers::last_collected_write`]. Other members may have removed the key as soon as all agree.
+    pub(super) fn last_collected_write(&self) -> Option<Millis> {
+        // A lattice forgets the requests of the actors that it retires, and the times of their deletes.
+        let has_removed =
+            matches!(&self.covers, KeyState::Lattice(fragments) if !fragments.removed.is_empty());
+        let has_retired = has_removed && self.in_force().is_some();
+        (has_retired || !self.spent.is_empty()).then(|| Millis(self.covers.stamp().millis))
+    }
+
     /// Returns the state of a reaped key while its marker exists: nothing is live, and everything is seen. A
     /// write that starts from this state covers what the marker covers.
     pub(crate) fn remains(&self) -> KeyState {
@@ -191,11 +197,12 @@ impl GcMarker {
                 let remains = Siblings::from_parts(self.spent.clone(), Vec::new());
                 let mut done = covers.done().clone();
                 covers.iter().for_each(|(dot, version)| done.note(*dot, version));
+                done.keep_newest(covers.done().iter().len().max(DONE_USUAL));
                 KeyState::Causal(remains.unwrap_or_default().with_done(done))
             }
             other => {
                 // An outline's values are empty. A peer must not take that for the content of an expired write.
-                let mut remains = other.clone();
+                let mut remains = other.clone().without_consensus();
                 remains.drop_expired(Millis(u64::MAX));
                 remains
             }
@@ -204,6 +211,29 @@ impl GcMarker {
 
     /// Returns the part of an incoming state that the marker does not cover.
     pub(crate) fn filter(&self, incoming: &KeyState) -> Filtered {
+        let versions = self.filter_versions(incoming);
+        let Some(theirs) = incoming.consensus() else { return versions };
+        let agreed = self.covers.consensus();
+        let is_new = agreed.is_none_or(|agreed| theirs.promised > agreed.promised);
+        // An earlier proposal could be completed once the key has forgotten the later one.
+        let is_outdated =
+            agreed.is_some_and(|agreed| theirs.proposal.is_some() && theirs.accepted <= agreed.accepted);
+        let rest = match versions {
+            Filtered::Covered if !is_new => return Filtered::Covered,
+            // The sender has kept the agreed version for the sake of a later round, so all replicas get it back.
+            Filtered::Covered if incoming.digest_of_versions() == self.covers.digest_of_versions() => {
+                incoming.clone()
+            }
+            Filtered::Covered => KeyState::empty(incoming.kind()),
+            Filtered::Unchanged if !is_outdated => return Filtered::Unchanged,
+            Filtered::Unchanged => incoming.clone(),
+            Filtered::Rest(rest) => *rest,
+        };
+        let kept = if is_outdated { Consensus::of_promise(theirs.promised) } else { theirs.clone() };
+        Filtered::Rest(Box::new(rest.with_consensus(Some(kept))))
+    }
+
+    fn filter_versions(&self, incoming: &KeyState) -> Filtered {
         match (&self.covers, incoming) {
             (KeyState::Causal(covers), KeyState::Causal(incoming)) => self.filter_siblings(covers, incoming),
             (KeyState::Lww(covers), KeyState::Lww(incoming)) => {
@@ -272,7 +302,7 @@ impl GcMarker {
         // One retirement may count its checkpoint as removed, and another may retire that checkpoint's actor.
         let retired = self.retired();
         short = short.forgetting(&retired);
-        // Later deletes may see the rest of what a checkpoint protects. Before protocol 9, no state has attempts.
+        // Later deletes may see the rest of what a checkpoint protects. A stored state may have no list of attempts.
         let partial = deleted.intersection(&protected).intersection(&retired);
         if !partial.is_empty() && !long.attempts().is_empty() {
             // The writes may have expired, so the entries claim the latest possible time.

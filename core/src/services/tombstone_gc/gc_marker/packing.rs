@@ -12,7 +12,7 @@ use super::{GcMarker, Retirement};
 use crate::base::id::{ActorId, Millis, OpId};
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::version::context::{put_dots, read_dots};
-use crate::model::version::{KeyState, Siblings, Version, codec};
+use crate::model::version::{Consensus, KeyState, Siblings, Version, codec};
 use crate::protocol::event::Record;
 use crate::protocol::message::tombstone_gc::GcAction;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -109,6 +109,7 @@ impl GcMarker {
 
 /// Returns the smallest state with the same dots, timestamps and digest.
 fn without_requests(state: &KeyState) -> KeyState {
+    let ballots = state.consensus().map(|it| Consensus { history: Default::default(), ..it.clone() });
     let mut state = match state.outline() {
         KeyState::Causal(siblings) => {
             let versions = siblings.iter().map(|(dot, it)| (*dot, Version { request: None, ..it.clone() }));
@@ -126,7 +127,7 @@ fn without_requests(state: &KeyState) -> KeyState {
         atomic @ KeyState::Atomic(_) => atomic,
     };
     state.drop_expired(Millis(u64::MAX));
-    state
+    state.with_consensus(ballots)
 }
 
 fn put_proposal(buffer: &mut BytesMut, outline: &Record, fate: &GcAction) {

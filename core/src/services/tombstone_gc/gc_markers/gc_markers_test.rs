@@ -19,6 +19,7 @@ fn write(nth: u8, content: Content) -> (Dot, Version) {
         content_type: None,
         request: Some(RequestMark([nth; 16])),
         receipt: None,
+        created: Default::default(),
         ancestry: None,
     };
     (Dot { actor: ActorId(u64::MAX / 7 * u64::from(nth)), counter: 100_000_000 }, version)

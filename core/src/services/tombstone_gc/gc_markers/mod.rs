@@ -40,7 +40,7 @@ pub(crate) struct GcMarkers {
     watched: BTreeMap<Bytes, Watch>,
     /// The number of incoming states that were rejected because they had been collected.
     pub(super) refused: u64,
-    /// Disables filtering, for mutants such as `Mutant::NoGcMarker`.
+    /// Disables filtering, for `Mutant::NoGcMarker`.
     pub(super) is_disabled: bool,
 }
 
@@ -116,11 +116,6 @@ impl GcMarkers {
                 self.bytes() < bytes_max && self.packed.totals.retirement_bytes < bytes_max / RETIREMENT_SHARE
             }
         }
-    }
-
-    /// Implements `Mutant::EvictsGcMarkers`.
-    pub(super) fn evict(&mut self) {
-        self.packed = PackedMarkers::default();
     }
 
     pub(crate) fn get(&self, storage_key: &Bytes) -> Option<Cow<'_, GcMarker>> {

@@ -18,8 +18,7 @@ static items join(const items *carts, size_t count) {
 }
 
 // A change wins over a concurrent delete.
-static mg_verdict resolve(const mg_key *key, const mg_sibling *siblings, size_t count) {
-    (void)key;
+static mg_verdict resolve([[maybe_unused]] const mg_key *key, const mg_sibling *siblings, size_t count) {
     mg_bytes *values = mg_alloc(count, sizeof(mg_bytes));
     size_t live = 0;
     for (size_t i = 0; i < count; i++) {
@@ -39,8 +38,7 @@ static mg_verdict resolve(const mg_key *key, const mg_sibling *siblings, size_t 
 
 MG_EXPORT_RESOLVER(resolve)
 
-mg_validity mg_validate(const mg_key *key, mg_bytes value) {
-    (void)key;
+mg_validity mg_validate([[maybe_unused]] const mg_key *key, mg_bytes value) {
     items cart;
     const char *error = items_parse(value, &cart);
     return error ? mg_reject(MG_MALFORMED, error) : mg_valid();

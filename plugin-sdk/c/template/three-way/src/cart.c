@@ -11,7 +11,7 @@ mg_description mg_describe(void) {
     return (mg_description){mg_text("{{name}}"), mg_text("0.1.0"), mg_text("Merges the changes to a shopping cart"), 1};
 }
 
-// Compares two versions of an item, where NULL means that the cart lacks it.
+// Compares two versions of an item, where nullptr means that the cart lacks it.
 static bool is_same(const item *a, const item *b) { return a && b ? a->quantity == b->quantity : a == b; }
 
 // Tells the writer about each item that both sides changed.
@@ -32,10 +32,10 @@ static void report(const mg_base *base, items old, items ours, items theirs) {
 }
 
 // Takes each item from the side that changed it. If both did, the larger quantity wins, and a change beats a removal.
-static mg_verdict merge(const mg_key *key, const mg_base *base, const mg_sibling *left, const mg_sibling *right) {
-    (void)key;
-    items old = {0}, ours = {0}, theirs = {0};
-    const char *error = base->kind == MG_BASE_VALUE ? items_parse(base->value, &old) : NULL;
+static mg_verdict merge([[maybe_unused]] const mg_key *key, const mg_base *base, const mg_sibling *left,
+                        const mg_sibling *right) {
+    items old = {}, ours = {}, theirs = {};
+    const char *error = base->kind == MG_BASE_VALUE ? items_parse(base->value, &old) : nullptr;
     if (!error && !left->is_deleted) error = items_parse(left->value, &ours);
     if (!error && !right->is_deleted) error = items_parse(right->value, &theirs);
     // mg_validate rejects such values. If one was stored anyway, keep both siblings.
@@ -54,8 +54,7 @@ static mg_verdict merge(const mg_key *key, const mg_base *base, const mg_sibling
 
 MG_EXPORT_THREE_WAY(merge)
 
-mg_validity mg_validate(const mg_key *key, mg_bytes value) {
-    (void)key;
+mg_validity mg_validate([[maybe_unused]] const mg_key *key, mg_bytes value) {
     items cart;
     const char *error = items_parse(value, &cart);
     return error ? mg_reject(MG_MALFORMED, error) : mg_valid();

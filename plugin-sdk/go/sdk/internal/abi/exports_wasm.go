@@ -23,7 +23,8 @@ func ReportPanic() {
 	if reason == nil {
 		return
 	}
-	message := fmt.Sprint("panic: ", reason)
+	var message strings.Builder
+	fmt.Fprint(&message, "panic: ", reason)
 	var callers [12]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
 	for more := true; more; {
@@ -33,10 +34,10 @@ func ReportPanic() {
 			break
 		}
 		if !strings.HasPrefix(frame.Function, "runtime.") {
-			message += fmt.Sprintf(", in %s (%s:%d)", frame.Function, path.Base(frame.File), frame.Line)
+			fmt.Fprintf(&message, ", in %s (%s:%d)", frame.Function, path.Base(frame.File), frame.Line)
 		}
 	}
-	merganser.Log(merganser.Error, message)
+	merganser.Log(merganser.Error, message.String())
 	os.Exit(2)
 }
 
@@ -65,7 +66,7 @@ func validate(keyspace, keyspaceLength, key, keyLength, config, configLength, va
 	where := NewKey(keyspace, keyspaceLength, key, keyLength, config, configLength).Lift()
 	if err := Plugin.Validate(where, Slice[byte](List{Address: value, Length: valueLength})); err != nil {
 		result.isError, result.rejection.list = true, lowerString(err.Error())
-		if rejection := (*merganser.Rejection)(nil); errors.As(err, &rejection) {
+		if rejection, ok := errors.AsType[*merganser.Rejection](err); ok {
 			result.rejection.tag = uint8(rejection.Kind)
 		}
 	}

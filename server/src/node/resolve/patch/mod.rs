@@ -47,6 +47,25 @@ impl Budget {
     }
 }
 
+/// Returns whether a JSON Patch has a `test`. One that is malformed counts as such, and is refused when it is applied.
+pub(crate) fn has_test(patch: &[u8]) -> bool {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Merged {
+        Add,
+        Remove,
+        Replace,
+        Move,
+        Copy,
+    }
+    #[derive(serde::Deserialize)]
+    struct Operation {
+        #[serde(rename = "op")]
+        _op: Merged,
+    }
+    serde_json::from_slice::<Vec<Operation>>(patch).is_err()
+}
+
 fn answer(
     format: PatchFormat,
     document: Option<&Bytes>,

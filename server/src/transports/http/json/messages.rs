@@ -10,7 +10,8 @@ const PACKAGE: &str = "merganser.v1";
 /// The `bytes` fields that only the cluster interprets.
 const OPAQUE: [&str; 7] = ["context", "revision", "hash", "plugin_hash", "next", "page", "cursor"];
 /// Fields that only matter to gRPC clients.
-const HIDDEN: [&str; 4] = ["heeds_at_least", "accepts_base", "accepts_reruns", "item_delta"];
+const HIDDEN: [&str; 5] =
+    ["heeds_at_least", "accepts_base", "accepts_reruns", "item_delta", "primary_copies"];
 /// Fields that are rarely set, and are left out when they are empty.
 const SPARSE: [(&str, &str); 3] =
     [("ScanItem", "context"), ("GetReply", "revision"), ("WriteReply", "revision")];

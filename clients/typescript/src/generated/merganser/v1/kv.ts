@@ -82,6 +82,12 @@ export interface GetRequest {
   timeoutMs: number;
   atLeast: Buffer[];
   sortKey: Buffer;
+  session: Session | undefined;
+}
+
+export interface Session {
+  contexts: Buffer[];
+  primaryCopies: number;
 }
 
 export interface Dot {
@@ -221,6 +227,7 @@ export interface PatchRequest {
   until: Moment | undefined;
   retryOfMsAgo: bigint;
   mayBeRetry: boolean;
+  session: Session | undefined;
 }
 
 export enum PatchRequest_Format {
@@ -274,6 +281,7 @@ export interface QueryRequest {
   context: Buffer;
   atLeast: Buffer[];
   sortKey: Buffer;
+  session: Session | undefined;
 }
 
 export interface QueryReply {
@@ -403,6 +411,7 @@ export interface WriteReply {
   revision: Buffer;
   answer: QueryAnswer | undefined;
   missedReadQuorum: boolean;
+  primaryCopies: number;
 }
 
 export interface QueryAnswer {
@@ -995,6 +1004,7 @@ function createBaseGetRequest(): GetRequest {
     timeoutMs: 0,
     atLeast: [],
     sortKey: Buffer.alloc(0),
+    session: undefined,
   };
 }
 
@@ -1020,6 +1030,9 @@ export const GetRequest: MessageFns<GetRequest> = {
     }
     if (message.sortKey.length !== 0) {
       writer.uint32(58).bytes(message.sortKey);
+    }
+    if (message.session !== undefined) {
+      Session.encode(message.session, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -1093,6 +1106,14 @@ export const GetRequest: MessageFns<GetRequest> = {
             message.sortKey = Buffer.from(reader.bytes());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.session = Session.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1117,6 +1138,76 @@ export const GetRequest: MessageFns<GetRequest> = {
     message.timeoutMs = object.timeoutMs ?? 0;
     message.atLeast = object.atLeast?.map((e) => e) || [];
     message.sortKey = object.sortKey ?? Buffer.alloc(0);
+    message.session = (object.session !== undefined && object.session !== null)
+      ? Session.fromPartial(object.session)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSession(): Session {
+  return { contexts: [], primaryCopies: 0 };
+}
+
+export const Session: MessageFns<Session> = {
+  encode(message: Session, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.contexts) {
+      writer.uint32(10).bytes(v!);
+    }
+    if (message.primaryCopies !== 0) {
+      writer.uint32(16).uint32(message.primaryCopies);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Session {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSession();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.contexts.push(Buffer.from(reader.bytes()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.primaryCopies = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Session>): Session {
+    return Session.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Session>): Session {
+    const message = createBaseSession();
+    message.contexts = object.contexts?.map((e) => e) || [];
+    message.primaryCopies = object.primaryCopies ?? 0;
     return message;
   },
 };
@@ -2590,6 +2681,7 @@ function createBasePatchRequest(): PatchRequest {
     until: undefined,
     retryOfMsAgo: 0n,
     mayBeRetry: false,
+    session: undefined,
   };
 }
 
@@ -2645,6 +2737,9 @@ export const PatchRequest: MessageFns<PatchRequest> = {
     }
     if (message.mayBeRetry !== false) {
       writer.uint32(120).bool(message.mayBeRetry);
+    }
+    if (message.session !== undefined) {
+      Session.encode(message.session, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -2782,6 +2877,14 @@ export const PatchRequest: MessageFns<PatchRequest> = {
             message.mayBeRetry = reader.bool();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.session = Session.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2820,6 +2923,9 @@ export const PatchRequest: MessageFns<PatchRequest> = {
       ? BigInt(object.retryOfMsAgo)
       : 0n;
     message.mayBeRetry = object.mayBeRetry ?? false;
+    message.session = (object.session !== undefined && object.session !== null)
+      ? Session.fromPartial(object.session)
+      : undefined;
     return message;
   },
 };
@@ -3320,6 +3426,7 @@ function createBaseQueryRequest(): QueryRequest {
     context: Buffer.alloc(0),
     atLeast: [],
     sortKey: Buffer.alloc(0),
+    session: undefined,
   };
 }
 
@@ -3348,6 +3455,9 @@ export const QueryRequest: MessageFns<QueryRequest> = {
     }
     if (message.sortKey.length !== 0) {
       writer.uint32(66).bytes(message.sortKey);
+    }
+    if (message.session !== undefined) {
+      Session.encode(message.session, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -3429,6 +3539,14 @@ export const QueryRequest: MessageFns<QueryRequest> = {
             message.sortKey = Buffer.from(reader.bytes());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.session = Session.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3454,6 +3572,9 @@ export const QueryRequest: MessageFns<QueryRequest> = {
     message.context = object.context ?? Buffer.alloc(0);
     message.atLeast = object.atLeast?.map((e) => e) || [];
     message.sortKey = object.sortKey ?? Buffer.alloc(0);
+    message.session = (object.session !== undefined && object.session !== null)
+      ? Session.fromPartial(object.session)
+      : undefined;
     return message;
   },
 };
@@ -4925,6 +5046,7 @@ function createBaseWriteReply(): WriteReply {
     revision: Buffer.alloc(0),
     answer: undefined,
     missedReadQuorum: false,
+    primaryCopies: 0,
   };
 }
 
@@ -4962,6 +5084,9 @@ export const WriteReply: MessageFns<WriteReply> = {
     }
     if (message.missedReadQuorum !== false) {
       writer.uint32(96).bool(message.missedReadQuorum);
+    }
+    if (message.primaryCopies !== 0) {
+      writer.uint32(104).uint32(message.primaryCopies);
     }
     return writer;
   },
@@ -5067,6 +5192,14 @@ export const WriteReply: MessageFns<WriteReply> = {
             message.missedReadQuorum = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.primaryCopies = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5099,6 +5232,7 @@ export const WriteReply: MessageFns<WriteReply> = {
       ? QueryAnswer.fromPartial(object.answer)
       : undefined;
     message.missedReadQuorum = object.missedReadQuorum ?? false;
+    message.primaryCopies = object.primaryCopies ?? 0;
     return message;
   },
 };

@@ -3,9 +3,9 @@
 use super::stages::Work;
 use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline, successor};
 use crate::base::id::Millis;
-use crate::base::mutant::mutant;
 use crate::model::request::Problem;
 use crate::model::version::{Context, DotSet, Era, FIRST_ATTEMPTS, KeyState, Lineage, Past, Siblings};
+use crate::request_path::attempt::find_edit;
 use crate::request_path::writes::pins::REPLICATION_MS_MAX;
 
 impl Document {
@@ -18,10 +18,12 @@ impl Document {
     ) -> Result<Step, Problem> {
         let KeyState::Causal(stored) = state else { unreachable!("a keyspace has one kind") };
         let siblings = &*stored.in_common_era(None);
+        // A round applies its writes one after another, and has looked for their earlier attempts.
+        let is_checked = cx.write.checked.is_some();
         // However current a rerun's base is, it may contain an earlier attempt.
-        let is_rerun = cx.write.is_rerun();
+        let is_rerun = cx.write.is_rerun() && !is_checked;
         if !is_rerun
-            && cx.shared.turns.is_idle(&cx.write.target.storage_key)
+            && (is_checked || cx.shared.turns.is_idle(&cx.write.target.storage_key))
             && cx.write.is_up_to_date(siblings)
         {
             // If the put has to wait for a dot, it is compared again.
@@ -29,18 +31,27 @@ impl Document {
             return Ok(Step::Commit);
         }
         self.stage = Stage::Admitting { has_read: true };
-        let is_unrelated = cx.write.is_unrelated_to(siblings) && !mutant!(cx.ctx, AwaitsCollectedWrites);
+        let is_unrelated = cx.write.is_unrelated_to(siblings);
         if is_unrelated && (self.has_searched || cx.write.is_seen_by(siblings)) {
             cx.write.follow_successor(siblings);
             self.client_seen = cx.write.seen();
         }
-        let is_behind = cx.write.has_seen_more_than(siblings) && !mutant!(cx.ctx, MergesWhenBehind);
+        let is_behind = cx.write.has_seen_more_than(siblings);
+        let seeks_session = !std::mem::replace(&mut self.has_sought_session, true);
+        if seeks_session {
+            self.awaited_session =
+                cx.write.session(cx.cluster_view).filter(|session| !session.is_within(state));
+        }
         if !has_read && let Some(read) = catch_up(cx, is_behind) {
             return Ok(Step::Read(if is_unrelated && is_behind {
                 successor::read_everywhere(cx, read)
             } else {
                 read
             }));
+        }
+        if seeks_session && self.awaited_session.is_some() {
+            // Without a read quorum, any node that can be reached may still have the writes.
+            return Ok(Step::Read(Read::best_effort(cx.ctx, cx.write, 1)));
         }
         if let Some(read) = self.check_waiting_siblings(cx, state)? {
             return Ok(Step::Read(read));
@@ -52,7 +63,7 @@ impl Document {
         }
         // The base is looked up before the put waits, because earlier puts may evict it.
         cx.write.find_base(cx.ctx.config, &mut cx.shared.shown_values, &mut pasts);
-        if !cx.shared.turns.enter(&cx.write.target.storage_key, cx.op) {
+        if !is_checked && !cx.shared.turns.enter(&cx.write.target.storage_key, cx.op) {
             return Ok(Step::AwaitTurn(step_deadline(cx)));
         }
         cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
@@ -62,12 +73,10 @@ impl Document {
         let must_wait = (is_behind && !patches_collected)
             || (cx.write.may_be_among_awaited(siblings, &pasts, wall)
                 && !cx.write.is_connected(cx.ctx, cx.cluster_view));
-        let work = Work::new(cx.ctx, cx.write, state, wall, must_wait);
+        let work = Work::new(cx.write, state, wall, must_wait);
         let may_be_resent =
             cx.write.is_patch() || is_rerun || !(work.has_seen_all || cx.write.repeats_base());
-        if let (true, Some(attempt), Some(edit)) = (may_be_resent, cx.write.attempt, cx.write.edit)
-            && let Some(issued) = cx.write.earlier_dot(attempt.find_edit(edit, &pasts, wall))?
-        {
+        if may_be_resent && let Some(issued) = cx.write.edit.and_then(|edit| find_edit(edit, &pasts)) {
             let options = cx.write.merge_options();
             if options.refuse_overlap && options.update.is_none() {
                 // Another client made the same change. A retry would have been recognized by its request id.
@@ -75,8 +84,13 @@ impl Document {
             }
             return Ok(Step::Resend(issued));
         }
+        cx.write.check_is_new(cx.ctx, cx.cluster_view, state)?;
         if is_rerun && must_wait {
             // If a missing write is an earlier attempt, this value has the edit twice, and no join could undo that.
+            return Err(Problem::Stale { missing: Vec::new() });
+        }
+        if self.awaited_session.as_ref().is_some_and(|session| !session.is_within(state)) {
+            // The patch would be concurrent with an earlier write of its own client, and could lose to it.
             return Err(Problem::Stale { missing: Vec::new() });
         }
         cx.write.inputs = Some(Box::new(stored.clone()));
@@ -87,9 +101,8 @@ impl Document {
 /// Returns the read that fetches what this node lacks, if the put needs one. A put that cannot catch up is stored as a
 /// sibling.
 fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
-    // A patch must edit the latest value, and a retry must find its first attempt. A rerun's client has just read, and
-    // a second read would make it lose every race for a busy field.
-    if !(is_behind || cx.write.is_patch() || (cx.write.is_retry() && !cx.write.is_rerun())) {
+    // A patch must edit the latest value.
+    if !(is_behind || cx.write.is_patch()) {
         return None;
     }
     let read = Read::of_quorum(cx.write, cx.write.early_deadline(cx.ctx));

@@ -22,6 +22,7 @@ use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, UpdateRun, WriteMerge};
 use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown, Siblings};
+use crate::request_path::coverage::SessionWrites;
 use crate::request_path::writes::RETRY_AFTER_MS;
 use crate::runtime::plugin_calls::count_report;
 use crate::runtime::step::StepContext;
@@ -35,6 +36,10 @@ pub(crate) struct Document {
     has_searched: bool,
     /// Whether the put has looked for the writes that the key's siblings wait for.
     has_read_for_siblings: bool,
+    /// Whether the patch has compared its session with the key.
+    has_sought_session: bool,
+    /// The session of a patch, while this node may lack writes of it that another has.
+    awaited_session: Option<Box<SessionWrites>>,
     stage: Stage,
 }
 
@@ -65,7 +70,9 @@ impl Document {
             client_seen: write.seen(),
             has_searched: false,
             has_read_for_siblings: false,
-            stage: Stage::Admitting { has_read: write.condition.is_some() },
+            has_sought_session: false,
+            awaited_session: None,
+            stage: Stage::Admitting { has_read: write.condition.is_some() || write.checked.is_some() },
         }
     }
 
@@ -75,6 +82,7 @@ impl Document {
         }
         if let Input::Read(read) = input {
             self.has_searched = read.quorum.is_ok() && cx.silent_nodes(read).is_empty();
+            self.awaited_session.take_if(|_| read.quorum.is_ok() && read.caught_up.is_ok());
         }
         match (std::mem::replace(&mut self.stage, Stage::Ready), input) {
             (Stage::Admitting { has_read }, Input::Loaded(state)) => self.admit(cx, state, has_read),
@@ -213,9 +221,8 @@ impl Document {
         shared.shown_values.insert(ctx.config, sent, value);
         // A lineage that was too long has become a new era, which could never be joined with the siblings. The editor
         // continues as after a merge instead, and this version stays until the join.
-        let is_cut_off = *siblings > 1
-            && parent.as_ref().is_some_and(|parent| parent.lineage.dots.is_empty())
-            && !mutant!(ctx, EditorBeginsEra);
+        let is_cut_off =
+            *siblings > 1 && parent.as_ref().is_some_and(|parent| parent.lineage.dots.is_empty());
         if (stored != Some(sent) || is_cut_off) && !mutant!(ctx, ReplyCoversMerge) {
             let mut lineage = Lineage::after_merge(issued.dot, attempt.fingerprint);
             if let KeyState::Causal(stored) = state {
@@ -255,8 +262,7 @@ fn edit_id(cx: &FlowContext) -> Option<EditId> {
     if cx.write.is_patch() || cx.write.merge_options().update.is_some() {
         return (!attempt.id.is_assigned()).then(|| EditId::of_request(attempt.id, attempt.identity));
     }
-    let fingerprint = if !mutant!(cx.ctx, SameBaseIsResend) { attempt.fingerprint } else { 0 };
-    Some(EditId::of_put(cx.write.parent(), fingerprint))
+    Some(EditId::of_put(cx.write.parent(), attempt.fingerprint))
 }
 
 /// A step takes at most half of the remaining time, so that the put can still be stored afterwards.
@@ -274,7 +280,7 @@ impl Write {
         self.merge_options().update == Some(UpdateRun::Rerun)
     }
 
-    fn merge_options(&self) -> MergeOptions {
+    pub(in crate::request_path::writes) fn merge_options(&self) -> MergeOptions {
         match &self.request {
             Some(Request { operation: Operation::Put { merge, .. }, .. }) => *merge,
             _ => MergeOptions::default(),

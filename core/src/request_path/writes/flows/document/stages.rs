@@ -2,7 +2,6 @@
 
 use super::{Call, Change, RETRY_AFTER_MS, Write};
 use crate::base::id::Millis;
-use crate::base::mutant::{MutantSource, mutant};
 use crate::cluster::conflict::{Answer, Conflict, LogEntry, SUBMITTED};
 use crate::cluster::view;
 use crate::model::plugin::{Base, CurrentValue, MergeReport, PluginAnswer, PluginCall};
@@ -51,15 +50,9 @@ impl Next {
 }
 
 impl Work {
-    pub(super) fn new(
-        ctx: &StepContext,
-        write: &Write,
-        state: &KeyState,
-        wall: Millis,
-        is_behind: bool,
-    ) -> Work {
+    pub(super) fn new(write: &Write, state: &KeyState, wall: Millis, is_behind: bool) -> Work {
         let (live, seen, target) = (state.live_at(wall), write.seen(), &write.target);
-        let conflict = Conflict::with_mutant(&target.entry, target.key.clone(), &live, ctx.active_mutant());
+        let conflict = Conflict::of(&target.entry, target.key.clone(), &live);
         let versions = view::of_siblings(target, &live).siblings;
         Work {
             state: state.clone(),
@@ -252,6 +245,7 @@ impl Merger<'_> {
             inputs: vec![current, submitted],
             delete_semantics: self.write.target.entry.settings.delete_semantics,
             bases: vec![base],
+            created: self.work.state.created(self.work.wall),
         };
         let call = self.resolve(&conflict);
         self.work.conflict = Some(conflict);
@@ -304,7 +298,7 @@ impl Merger<'_> {
 
     fn check_overlap(&self, overlaps: bool) -> Result<(), Problem> {
         let refuses = self.write.merge_options().refuse_overlap;
-        if overlaps && refuses && !mutant!(self.cluster_view.config, OverlapAccepted) {
+        if overlaps && refuses {
             return Err(self.work.changed(self.cluster_view, self.write));
         }
         Ok(())

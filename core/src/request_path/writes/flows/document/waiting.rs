@@ -4,7 +4,6 @@
 //! joined with the missing writes. Left alone, the siblings are joined exactly once those arrive.
 
 use super::{Document, FlowContext, Read, successor};
-use crate::base::mutant::mutant;
 use crate::cluster::conflict::Conflict;
 use crate::model::request::Problem;
 use crate::model::three_way;
@@ -18,7 +17,7 @@ impl Document {
         cx: &FlowContext,
         state: &KeyState,
     ) -> Result<Option<Read>, Problem> {
-        if cx.write.condition.is_none() || mutant!(cx.ctx, ResolvesWhileWaiting) {
+        if cx.write.condition.is_none() {
             return Ok(None);
         }
         let (live, target) = (state.live_at(cx.wall()), &cx.write.target);

@@ -6,7 +6,7 @@
 //!
 //! The writes may no longer exist, as when their key has expired. They are given up once no node has them.
 
-use super::{FlowContext, Read, Step, Write, read};
+use super::{FlowContext, Read, Step, Write};
 use crate::base::id::Dot;
 use crate::model::quorum::{Count, Scope};
 use crate::model::request::{OBSERVED_MAX, Problem};
@@ -66,7 +66,7 @@ impl MissingWrites {
             }
             self.gone = self.dots.minus(&result.state.seen());
         }
-        read::unmerged(cx, result).map_or(Step::Load, Step::LoadWith)
+        cx.load_after(result)
     }
 
     fn read_everywhere(&mut self, cx: &FlowContext) -> Step {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   a put:         validate ─▶ (`read`) ─▶ load ─▶ commit: add an operand
-//!   a delete:      load ─▶ (`read` ─▶ load) ─▶ commit: remove operands
+//!   a delete:      load ─▶ (`read` ─▶ load) ─▶ commit: remove operands, or fail as `Changed`
 //!   an operation:  `read` ─▶ (probe) ─▶ load ─▶ the plugin applies it, and answers its query (`operation`)
 //! ```
 //!
@@ -16,6 +16,7 @@ mod operation;
 mod read;
 #[cfg(test)]
 mod retries_test;
+mod unread;
 
 pub(crate) use operation::{release_dot, value_of};
 
@@ -35,6 +36,7 @@ use crate::runtime::step::StepContext;
 use bytes::Bytes;
 use missing::MissingWrites;
 use operation::{may_exceed_limit, put_expiry};
+use unread::UnreadWrites;
 
 #[derive(Default)]
 pub(in crate::request_path::writes) struct Lattice {
@@ -43,6 +45,8 @@ pub(in crate::request_path::writes) struct Lattice {
     /// Whether the write is a delete that has read other replicas.
     has_caught_up: bool,
     missing: MissingWrites,
+    /// Set for an operation without a context that has missed its read quorum.
+    unread: Option<Box<UnreadWrites>>,
 }
 
 impl Lattice {
@@ -50,14 +54,22 @@ impl Lattice {
         match input {
             Input::Start if matches!(cx.write.change, Change::Op { .. }) => Ok(read::start(cx)),
             Input::Start if cx.write.required_value().is_some() => Ok(read::start(cx)),
+            Input::Start if cx.write.is_retry() && matches!(cx.write.change, Change::Put { .. }) => {
+                Ok(cx.catch_up().map_or(Step::Load, Step::Read))
+            }
             Input::Start => Ok(Step::Load),
             Input::Read(result) if matches!(cx.write.change, Change::Delete { .. }) => {
                 self.has_caught_up = true;
-                Ok(read::unmerged(cx, result).map_or(Step::Load, Step::LoadWith))
+                Ok(cx.load_after(result))
+            }
+            Input::Read(result)
+                if matches!(cx.write.change, Change::Put { .. }) && cx.write.required_value().is_none() =>
+            {
+                Ok(cx.load_after(result))
             }
             Input::Refused(problem) => self.missing.on_refused(cx, problem),
             Input::Read(result) if self.missing.has_searched() => Ok(self.missing.on_read(cx, result)),
-            Input::Read(result) => read::finish(cx, result),
+            Input::Read(result) => self.finish_read(cx, result),
             Input::Loaded(state)
                 if matches!(cx.write.change, Change::Delete { .. }) && !self.has_caught_up =>
             {
@@ -97,7 +109,10 @@ pub(super) fn commit(
     applying: Option<&Applying>,
 ) -> Result<Commit<Applied>, Problem> {
     let CommitContext { ctx, issuer, shared, write, draft } = cx;
-    let Some(KeyState::Lattice(fragments)) = draft.state() else { unreachable!("a keyspace has one kind") };
+    let Some(state @ KeyState::Lattice(fragments)) = draft.state() else {
+        unreachable!("a keyspace has one kind")
+    };
+    write.check_is_new(ctx, &issuer.cluster_view(), state)?;
     let (known, seen) = (fragments.seen(), write.seen());
     issuer.observe(ctx, draft, &seen, &known);
     if write.needs_plugin(ctx, &issuer.cluster_view(), draft, fragments, applying.is_some())? {
@@ -124,12 +139,7 @@ pub(super) fn commit(
         Change::Put { value, expires_at, .. } => {
             let expires_at = put_expiry(*expires_at, issuer.membership.wall_time(ctx.now), fragments, stamp);
             let value = FragmentValue { value: std::mem::take(value), validation_status, expires_at };
-            fragments.epoch += u64::from(mutant!(ctx, PutRepeatsReset) && fragments.epoch > 0);
-            if mutant!(ctx, LatticeOverwrite) {
-                fragments.put_over(dot, previous, stamp, value);
-            } else {
-                fragments.put(dot, previous, stamp, value);
-            }
+            fragments.put(dot, previous, stamp, value);
             expires_at
         }
         _ => {
@@ -140,16 +150,21 @@ pub(super) fn commit(
             if let Some(widened) = issuer.gc_markers.widened(&write.target.storage_key, &deleted) {
                 covered.join(&widened.minus(&deleted));
             }
-            fragments.delete(&covered, dot, previous, stamp, reset);
-            if keeps_marks(&issuer.cluster_view())
-                && let Some(context) = &write.context
-            {
+            let mut after = fragments.clone();
+            after.delete(&covered, dot, previous, stamp, reset);
+            if let Some(context) = &write.context {
                 // A retirement preserves a partial delete only in a key that has a list of attempts.
-                let needs_list = fragments.attempts().is_empty() && !fragments.is_empty();
+                let needs_list = after.attempts().is_empty() && !after.is_empty();
                 let unmarked = if needs_list { seen.clone() } else { seen.minus(&known) };
-                fragments.remember_deleted(&unmarked, &context.marks, Millis(stamp.millis));
+                after.remember_deleted(&unmarked, &context.marks, Millis(stamp.millis));
             }
-            None
+            let time = after.time(issuer.membership.wall_time(ctx.now));
+            if outlasts_delete(&fragments.live_at(time), &after.live_at(time), &seen) {
+                let state = KeyState::Lattice(fragments.clone());
+                return Err(write.changed(&issuer.cluster_view(), &state, time));
+            }
+            *fragments = after;
+            Some(Millis(stamp.millis))
         }
     };
     write.leave_mark(&issuer.cluster_view(), fragments, issued, expires_at);
@@ -158,9 +173,11 @@ pub(super) fn commit(
     Ok(Commit::Done(applied_write))
 }
 
-fn keeps_marks(cluster_view: &ClusterView) -> bool {
-    cluster_view.metadata_service.catalog().protocol() >= Protocol::V9
-        && !mutant!(cluster_view.config, LatticeKeepsNoMarks)
+/// Returns whether a delete that has `seen` these writes leaves a value that contains one of them, or removes nothing
+/// from a key that has a value. A merged value cannot be taken apart, so one unseen write keeps all of it.
+fn outlasts_delete(before: &Fragments, after: &Fragments, seen: &DotSet) -> bool {
+    let keeps_all = !after.is_empty() && after.len() == before.len();
+    keeps_all || after.iter().any(|fragment| !fragment.claim.intersection(seen).is_empty())
 }
 
 /// Adds request marks to the reply's context.
@@ -213,21 +230,14 @@ impl Write {
     ) -> Result<(), Problem> {
         let (Some(seen), Some(state)) = (self.required_value(), draft.state()) else { return Ok(()) };
         let KeyState::Lattice(fragments) = state else { unreachable!("a keyspace has one kind") };
-        let live = fragments.live_at(time);
-        let is_present = if keeps_marks(cluster_view) {
-            live.holds_any_of(seen)
-        } else {
-            // Without marks, that rule would refuse the write after any other.
-            live.iter().any(|fragment| !fragment.claim.intersection(seen).is_empty())
-        };
-        if is_present {
+        if fragments.live_at(time).holds_any_of(seen) {
             return Ok(());
         }
-        let context = cluster_view.context_token_for_state(&self.target, state, time);
-        Err(Problem::Changed { context, is_conclusive: false })
+        Err(self.changed(cluster_view, state, time))
     }
 
-    /// Records the request of a write that has just been added to `fragments`. An assigned id has no retries.
+    /// Records the request of a write that has just been added to `fragments`. An assigned id has no retries, but
+    /// those of other writes need the time of a delete.
     fn leave_mark(
         &self,
         cluster_view: &ClusterView,
@@ -235,10 +245,14 @@ impl Write {
         issued: Issued,
         expires_at: Option<Millis>,
     ) {
-        let Some(attempt) = self.attempt.filter(|attempt| !attempt.id.is_assigned()) else { return };
-        if !keeps_marks(cluster_view) {
+        let is_delete = matches!(self.change, Change::Delete { .. });
+        let Some(attempt) = self.attempt.filter(|attempt| is_delete || !attempt.id.is_assigned()) else {
+            return;
+        };
+        if mutant!(cluster_view.config, LatticeKeepsNoMarks) {
             return;
         }
+        let milestone = fragments.next_milestone(issued.dot.actor, Millis(issued.stamp.millis));
         fragments.remember(StoredAttempt {
             dot: issued.dot,
             previous: issued.previous,
@@ -246,6 +260,8 @@ impl Write {
             expires_at,
             is_retry: attempt.may_be_retry,
             missed_read_quorum: self.details.missed_read_quorum,
+            milestone: milestone
+                .filter(|_| cluster_view.metadata_service.catalog().protocol() >= Protocol::V11),
         });
     }
 

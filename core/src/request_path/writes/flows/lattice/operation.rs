@@ -95,8 +95,7 @@ impl Lattice {
                     missing: self.missing.update(&issuer.cluster_view(), write, &known),
                     is_retry: write.attempt.is_some_and(|attempt| attempt.may_be_retry)
                         && !mutant!(ctx, OperationRetryUnmarked),
-                    may_forget: shared.full_reads.take(&draft.target.storage_key, &live)
-                        || mutant!(ctx, ForgetsIdsWhileApart),
+                    may_forget: shared.full_reads.take(&draft.target.storage_key, &live),
                     ..write.operation(body, issued, shown)
                 };
                 PluginCall::Apply { key, state, operation }
@@ -125,6 +124,9 @@ impl Lattice {
                 )));
             }
         };
+        if let Some(unread) = &mut self.unread {
+            unread.start(&call);
+        }
         Ok(Commit::Needs(OperationStep::Call(Box::new(applying), Box::new(call))))
     }
 
@@ -139,6 +141,11 @@ impl Lattice {
         let CommitContext { ctx, issuer, shared, write, draft } = cx;
         if matches!(answer, PluginAnswer::Valid) && write.details.unvalidated.take().is_some() {
             return Ok(Commit::Needs(OperationStep::Again));
+        }
+        if let (Some(unread), None) = (&mut self.unread, &applying.result)
+            && let Some(trial) = unread.on_answer(&answer)?
+        {
+            return Ok(Commit::Needs(OperationStep::Call(Box::new(applying.clone()), trial)));
         }
         let (result, query_answer) = match &applying.result {
             Some(result) => (result.clone(), Some(answer)),

@@ -1,7 +1,6 @@
 //! Scenario tests of lattice writes that are retried across a network partition.
 
 use crate::base::id::{ActorId, Dot, RequestId};
-use crate::base::mutant::Mutant;
 use crate::model::catalog::{DeleteSemantics, Policy, Settings};
 use crate::model::plugin::{PluginAnswer, PluginCall, PluginOperation};
 use crate::model::request::{
@@ -124,17 +123,14 @@ fn operations(cluster: &mut Cluster) -> Rc<RefCell<Vec<PluginOperation>>> {
 #[test]
 fn an_abandoned_attempt_stays_deleted() {
     for write in [put, add] {
-        for mutant in [None, Some(Mutant::LatticeKeepsNoMarks)] {
-            let (mut cluster, [first, second, _], _) = cluster();
-            cluster.set_mutant(mutant);
-            wrote(attempt(&mut cluster, first, write(1)));
-            abandon(&mut cluster, first, write(2));
-            retry(&mut cluster, second, write(2));
-            let context = cluster.get(second, Level::One).context;
-            wrote(attempt(&mut cluster, second, delete(context)));
-            retry(&mut cluster, second, write(3));
-            assert_eq!(healed(&mut cluster), [if mutant.is_none() { "w3" } else { "w1 w2 w3" }]);
-        }
+        let (mut cluster, [first, second, _], _) = cluster();
+        wrote(attempt(&mut cluster, first, write(1)));
+        abandon(&mut cluster, first, write(2));
+        retry(&mut cluster, second, write(2));
+        let context = cluster.get(second, Level::One).context;
+        retry(&mut cluster, second, delete(context));
+        retry(&mut cluster, second, write(3));
+        assert_eq!(healed(&mut cluster), ["w3"]);
     }
 }
 
@@ -232,16 +228,13 @@ fn the_context_of_a_retry_covers_the_value() {
 
 #[test]
 fn an_isolated_node_stores_no_operation() {
-    for mutant in [None, Some(Mutant::OperationStoredAlone)] {
-        let (mut cluster, [first, ..], _) = cluster();
-        cluster.set_mutant(mutant);
-        cluster.isolate(first);
-        let outcome = attempt(&mut cluster, first, add(1));
-        let is_refused =
-            matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, .. }));
-        assert_eq!(is_refused, mutant.is_none(), "{outcome:?}");
-        assert_eq!(healed(&mut cluster).is_empty(), mutant.is_none());
-    }
+    let (mut cluster, [first, ..], _) = cluster();
+    cluster.isolate(first);
+    let outcome = attempt(&mut cluster, first, add(1));
+    let is_refused =
+        matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, .. }));
+    assert!(is_refused, "{outcome:?}");
+    assert!(healed(&mut cluster).is_empty());
 }
 
 #[test]
@@ -285,6 +278,177 @@ fn a_missed_read_quorum_is_reported() {
         assert_eq!(healed(&mut cluster), ["w1 w2"]);
         assert!(retry(&mut cluster, second, add(2)).missed_read_quorum, "the retry is not applied again");
     }
+}
+
+/// Cuts the nodes of `side` off from the others, in a way that all of them notice.
+fn split(cluster: &mut Cluster, side: &[usize]) {
+    for &inside in side {
+        for outside in (0..cluster.nodes.len()).filter(|node| !side.contains(node)) {
+            cluster.blocked_links.extend([(inside, outside), (outside, inside)]);
+            cluster.link(inside, outside, false);
+        }
+    }
+    cluster.run();
+}
+
+/// Ends a `split`, and returns the key's values.
+fn rejoined(cluster: &mut Cluster) -> Vec<String> {
+    for (one, other) in std::mem::take(&mut cluster.blocked_links) {
+        if one < other {
+            cluster.link(one, other, true);
+        }
+    }
+    healed(cluster)
+}
+
+fn attempt_alone(cluster: &mut Cluster, node: usize, operation: Operation) -> Outcome {
+    finish(cluster, node, Request { level: Level::One, ..request(cluster, operation) })
+}
+
+#[test]
+fn an_answer_needs_a_complete_primary() {
+    let with_query =
+        |number| add_with(number, ApplyOptions { query: Some(Bytes::new()), ..ApplyOptions::default() });
+    let (mut cluster, [first, ..], fallback) = cluster();
+    wrote(attempt(&mut cluster, first, add(1)));
+    split(&mut cluster, &[fallback]);
+    let refused = attempt_alone(&mut cluster, fallback, with_query(2));
+    assert!(
+        matches!(refused, Outcome::Failed(Problem::NotEnoughReplicas { reachable: 0, .. })),
+        "{refused:?}"
+    );
+    wrote(attempt_alone(&mut cluster, fallback, add(3)));
+    assert_eq!(rejoined(&mut cluster), ["w1 w3"]);
+
+    split(&mut cluster, &[first, fallback]);
+    assert_eq!(wrote(attempt(&mut cluster, fallback, with_query(4))).answer.unwrap().result, "w1 w3 w4");
+}
+
+/// The operation `clear` notes the missing writes in its result, as a set does. `reset` asks for them, as a counter does.
+fn removes(call: &PluginCall) -> Option<MockReply> {
+    let PluginCall::Apply { operation, .. } = call else { return None };
+    let answer = match &operation.body[..] {
+        _ if operation.missing.is_empty() => return None,
+        b"clear" => PluginAnswer::Value(format!("deferred{}", operation.missing.actors()).into()),
+        b"reset" => PluginAnswer::Rejected { kind: "forbidden".into(), message: String::new() },
+        _ => return None,
+    };
+    Some(MockReply::Answer(answer))
+}
+
+#[test]
+fn a_removal_needs_its_read_quorum_or_a_context() {
+    for verb in ["clear", "reset"] {
+        let removal = |number, context| Operation::Apply {
+            op: verb.into(),
+            context,
+            request_id: id(number),
+            options: ApplyOptions::default(),
+        };
+        let (mut cluster, [first, second, _], fallback) = cluster();
+        cluster.plugin_override = removes;
+        let context = wrote(attempt(&mut cluster, first, add(1))).context;
+        split(&mut cluster, &[first, fallback]);
+        wrote(attempt(&mut cluster, second, add(2)));
+        let refused = attempt(&mut cluster, first, removal(3, None));
+        let is_refused =
+            matches!(refused, Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, .. }));
+        assert!(is_refused, "{refused:?}");
+        wrote(attempt(&mut cluster, first, add(4)));
+        assert_eq!(rejoined(&mut cluster), ["w1 w2 w4"]);
+
+        split(&mut cluster, &[first, fallback]);
+        wrote(attempt(&mut cluster, first, removal(5, Some(context))));
+        wrote(attempt(&mut cluster, second, removal(6, None)));
+    }
+}
+
+#[test]
+fn a_retried_removal_finds_its_first_attempt_without_a_read_quorum() {
+    let (mut cluster, [first, second, _], fallback) = cluster();
+    cluster.plugin_override = removes;
+    let removal = Operation::Apply {
+        op: "reset".into(),
+        context: None,
+        request_id: id(1),
+        options: ApplyOptions::default(),
+    };
+    let stored = wrote(attempt(&mut cluster, first, removal.clone()));
+    split(&mut cluster, &[second, fallback]);
+    assert_eq!(retry(&mut cluster, second, removal).dot, stored.dot);
+}
+
+fn assert_changed(outcome: Outcome) {
+    assert!(matches!(outcome, Outcome::Failed(Problem::Changed { is_conclusive: false, .. })), "{outcome:?}");
+}
+
+#[test]
+fn a_delete_that_would_leave_the_value_is_refused() {
+    for write in [put, add] {
+        let (mut cluster, [first, second, third], fallback) = cluster();
+        let context = wrote(attempt(&mut cluster, first, write(1))).context;
+        // The delete's coordinator misses the next write.
+        split(&mut cluster, &[first]);
+        wrote(attempt(&mut cluster, second, write(2)));
+        cluster.run_for(100);
+        cluster.holds = |_, message| matches!(message, Message::Replicate { .. } | Message::Hint { .. });
+        cluster.blocked_links.clear();
+        for other in [second, third, fallback] {
+            cluster.link(first, other, true);
+        }
+        cluster.run();
+        let before = cluster.get(second, Level::One).context;
+        assert_changed(attempt(&mut cluster, first, delete(context)));
+        cluster.release();
+        assert_eq!(healed(&mut cluster), ["w1 w2"]);
+        assert_eq!(cluster.get(second, Level::All).context, before, "nothing was stored");
+
+        wrote(attempt(&mut cluster, third, delete(before)));
+        assert!(healed(&mut cluster).is_empty());
+    }
+}
+
+#[test]
+fn a_delete_of_an_earlier_value_is_refused() {
+    let (mut cluster, [first, ..], _) = cluster();
+    let context = wrote(attempt(&mut cluster, first, add(1))).context;
+    let delete_as =
+        |number| Operation::Delete { basis: Basis::Context(context.clone()), request_id: id(number) };
+    wrote(attempt(&mut cluster, first, delete_as(2)));
+    wrote(attempt(&mut cluster, first, delete_as(3)));
+    wrote(attempt(&mut cluster, first, add(4)));
+    assert_changed(attempt(&mut cluster, first, delete_as(5)));
+}
+
+#[test]
+fn a_winning_delete_is_never_refused() {
+    let (mut cluster, [first, ..], _) = cluster_with(DeleteSemantics::DeleteWins);
+    let context = wrote(attempt(&mut cluster, first, add(1))).context;
+    wrote(attempt(&mut cluster, first, add(2)));
+    wrote(attempt(&mut cluster, first, delete(context)));
+    assert!(healed(&mut cluster).is_empty());
+}
+
+#[test]
+fn a_delete_stays_available_without_primaries() {
+    let (mut cluster, [first, ..], fallback) = cluster();
+    let context = wrote(attempt(&mut cluster, first, add(1))).context;
+    split(&mut cluster, &[fallback]);
+    wrote(attempt_alone(&mut cluster, fallback, delete(context)));
+    assert!(rejoined(&mut cluster).is_empty());
+}
+
+#[test]
+fn a_stored_delete_is_not_refused_when_it_is_retried() {
+    let (mut cluster, [first, second, _], _) = cluster();
+    let context = wrote(attempt(&mut cluster, first, add(1))).context;
+    split(&mut cluster, &[first]);
+    let stored = wrote(attempt_alone(&mut cluster, first, delete(context.clone())));
+    wrote(attempt(&mut cluster, second, add(2)));
+    let again = Request { retry_of_ms_ago: LATE_RETRY, ..request(&cluster, delete(context.clone())) };
+    assert_changed(finish(&mut cluster, second, again));
+    assert_eq!(rejoined(&mut cluster), ["w1 w2"], "a write on the other side wins");
+    assert_eq!(retry(&mut cluster, second, delete(context)).dot, stored.dot);
 }
 
 fn unless_removed(mut operation: Operation, token: &Bytes) -> Operation {
@@ -341,6 +505,7 @@ fn a_collected_value_differs_from_its_successor() {
         expires_at: None,
         is_retry: false,
         missed_read_quorum: false,
+        milestone: None,
     });
     assert!(!successor.holds_any_of(&DotSet::single(dot(5), 0)));
     let more = FragmentValue::new("more".into(), ValidationStatus::UNVALIDATED);
@@ -417,9 +582,8 @@ fn writes_that_no_node_has_are_not_needed() {
 
 #[test]
 fn ids_are_forgotten_only_after_a_full_read() {
-    let times_allowed = |silent: Option<usize>, mutant| {
+    let times_allowed = |silent: Option<usize>| {
         let (mut cluster, [first, _, third], fallback) = cluster();
-        cluster.set_mutant(mutant);
         if let Some(silent) = silent {
             cluster.isolate([third, fallback][silent]);
         }
@@ -429,8 +593,7 @@ fn ids_are_forgotten_only_after_a_full_read() {
         }
         operations.take().iter().filter(|operation| operation.may_forget).count()
     };
-    assert_eq!(times_allowed(None, None), 1);
-    assert_eq!(times_allowed(Some(0), None), 0);
-    assert_eq!(times_allowed(Some(1), None), 0);
-    assert_ne!(times_allowed(Some(0), Some(Mutant::ForgetsIdsWhileApart)), 0);
+    assert_eq!(times_allowed(None), 1);
+    assert_eq!(times_allowed(Some(0)), 0);
+    assert_eq!(times_allowed(Some(1)), 0);
 }

@@ -1,0 +1,62 @@
+//! What a read must find beyond its quorum: the contexts that its client has named, and those of its session.
+//!
+//! A named context is covered, or the read fails. A session lasts as long as its client, so its writes may have been
+//! collected, truncated or lost. They are given up once the replicas that have answered would have had them.
+
+use crate::model::request::{Problem, Session};
+use crate::model::target::Target;
+use crate::model::version::{Context, KeyState};
+use crate::request_path::cluster_view::ClusterView;
+
+#[derive(Default)]
+pub(crate) struct Coverage {
+    pub(crate) at_least: Context,
+    pub(crate) session: Option<Box<SessionWrites>>,
+}
+
+/// The writes that a session remembers of one key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SessionWrites {
+    pub(crate) context: Context,
+    /// Whether a token has a signing key that this node lacks, so that its writes are not in `context`.
+    has_unknown: bool,
+    primary_copies: u32,
+}
+
+impl SessionWrites {
+    pub(crate) fn of(cluster_view: &ClusterView, target: &Target, session: &Session) -> Box<SessionWrites> {
+        let (context, primary_copies) = (Context::default(), session.primary_copies);
+        let mut writes = Box::new(SessionWrites { context, has_unknown: false, primary_copies });
+        for token in &session.contexts {
+            match cluster_view.verify_context_token(target, token) {
+                Ok(context) => require(&mut writes.context, &context),
+                Err(Problem::UnknownSeal) => writes.has_unknown = true,
+                // The keyspace has been truncated, restored or created again.
+                Err(_) => {}
+            }
+        }
+        writes
+    }
+
+    pub(crate) fn is_within(&self, state: &KeyState) -> bool {
+        !self.has_unknown && self.context.is_within(state)
+    }
+
+    /// Returns whether `read` of a key's `primaries` must include one that has acknowledged the writes.
+    pub(crate) fn overlaps(&self, read: usize, primaries: usize) -> bool {
+        // A membership change carries over no more than a majority.
+        let copies = (self.primary_copies as usize).min(primaries / 2 + 1);
+        read + copies > primaries
+    }
+
+    /// Returns whether the writes may exist only as hints.
+    pub(crate) fn may_be_hints(&self) -> bool {
+        self.primary_copies == 0
+    }
+}
+
+/// Adds to `required` what a reader with `context` must see.
+pub(crate) fn require(required: &mut Context, context: &Context) {
+    required.seen.join(&context.required());
+    required.stamp = required.stamp.max(context.stamp);
+}

@@ -1,0 +1,86 @@
+//! Scenario tests of patches that follow their client's earlier writes.
+
+use super::document_scene_test::{ORDERS, Scene, merge_at_write};
+use crate::base::id::RequestId;
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Session};
+use bytes::Bytes;
+
+/// Patches at one node, after a write with this context that so many primaries have. Returns the new context, or `None`
+/// if the patch is stale.
+fn patch(scene: &mut Scene, node: usize, change: &str, after: &Bytes, primary_copies: u32) -> Option<Bytes> {
+    let operation = scene.patch(change);
+    send(scene, node, operation, after, primary_copies)
+}
+
+fn send(
+    scene: &mut Scene,
+    node: usize,
+    patch: Operation,
+    after: &Bytes,
+    primary_copies: u32,
+) -> Option<Bytes> {
+    let request = Request::strict("k".into(), "key".into(), Level::One, patch);
+    let session = Some(Box::new(Session { contexts: vec![after.clone()], primary_copies }));
+    match scene.cluster.call(node, Request { session, ..request }) {
+        Outcome::Wrote(reply) => Some(reply.context),
+        Outcome::Failed(Problem::Stale { .. }) => None,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_patch_never_loses_to_an_earlier_one_of_its_session() {
+    for [first, second, third] in ORDERS {
+        let mut scene = Scene::new(&merge_at_write());
+        let start = scene.split_at("n=0").context;
+        let one = patch(&mut scene, first, "n=1", &start, 1).unwrap();
+        assert_eq!(patch(&mut scene, second, "n=2", &one, 1), None, "alone");
+        scene.cluster.blocked_links.clear();
+        scene.cluster.isolate(first);
+        scene.cluster.link(second, third, true);
+        scene.cluster.run();
+        assert_eq!(patch(&mut scene, second, "n=2", &one, 1), None, "with a read quorum");
+
+        scene.set_links(true);
+        patch(&mut scene, second, "n=2", &one, 1).unwrap();
+        assert_eq!(scene.heal(), "n=2");
+    }
+}
+
+#[test]
+fn a_patch_with_a_test_follows_its_session_too() {
+    for [first, second, third] in ORDERS {
+        let mut scene = Scene::new(&merge_at_write());
+        let start = scene.split_at("n=0").context;
+        let one = patch(&mut scene, first, "n=1", &start, 1).unwrap();
+        scene.cluster.blocked_links.clear();
+        scene.cluster.isolate(first);
+        scene.cluster.link(second, third, true);
+        scene.cluster.run();
+        let checked = |scene: &mut Scene| {
+            let mut patch = scene.patch("n=2");
+            let Operation::Put { merge, .. } = &mut patch else { unreachable!() };
+            merge.has_test = true;
+            send(scene, second, patch, &one, 1)
+        };
+        assert_eq!(checked(&mut scene), None);
+        scene.set_links(true);
+        checked(&mut scene).unwrap();
+        assert_eq!(scene.heal(), "n=2");
+    }
+}
+
+#[test]
+fn a_patch_creates_a_document_that_its_session_has_deleted_long_ago() {
+    let mut scene = Scene::new(&merge_at_write());
+    let created = scene.cluster.wrote(0, Level::All, "old=1", Basis::Blind).context;
+    let delete = Operation::Delete { basis: Basis::Context(created), request_id: RequestId([8; 16]) };
+    let Outcome::Wrote(deleted) = scene.cluster.request(0, Level::All, delete) else { panic!("not deleted") };
+    scene.cluster.run_for(20_000);
+    (0..3).for_each(|node| scene.cluster.boot(node));
+    scene.cluster.run_for(1_000);
+    assert_eq!(scene.stored(0), None, "it is collected");
+    scene.cut_off(2);
+    patch(&mut scene, 0, "new=1", &deleted.context, 2).unwrap();
+    assert_eq!(scene.heal(), "new=1");
+}
