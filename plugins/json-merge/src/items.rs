@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use crate::document::{Kind, Value, same_bytes};
+use merganser_json::{Kind, Value, same_bytes};
+
 use crate::rows::{Aligned, Order, Row, Versions};
 
 /// How many items of a list are searched for one by one, before sorting the other list pays off.

@@ -8,17 +8,13 @@
 //!
 //! `rules` describes the plugin configuration, which decides what happens when both sides changed one value.
 
-mod document;
 mod generate;
-mod identifier;
 mod items;
 #[cfg(test)]
 mod lib_test;
 mod merge;
 #[cfg(test)]
 mod moves_test;
-mod number;
-mod parse;
 #[cfg(test)]
 mod random_moves_test;
 #[cfg(test)]
@@ -26,13 +22,11 @@ mod random_repeats_test;
 mod rows;
 mod rules;
 mod sequence;
-mod string;
 mod transfers;
 
+use merganser_json::{Document, Value, parse, same_bytes};
 use merganser_plugin_sdk::{Base, KeyInfo, Rejection, Report, Sibling, ThreeWay, Verdict, export_three_way};
 
-use crate::document::{Document, Value, same_bytes};
-use crate::parse::parse;
 use crate::rows::Versions;
 use crate::rules::Rules;
 
@@ -63,7 +57,11 @@ impl ThreeWay for JsonMerge {
     fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
         // The configuration comes first, so that a node can test it with any value before it goes live.
         Rules::parse(&key.config).map_err(Rejection::forbidden)?;
-        parse(value).map(|_| ())
+        match parse(value) {
+            Ok(_) => Ok(()),
+            Err(invalid) if invalid.is_too_deep => Err(Rejection::too_large(invalid.message)),
+            Err(invalid) => Err(Rejection::malformed(invalid.message)),
+        }
     }
 
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
@@ -102,17 +100,16 @@ fn merged(
     }
 
     let bytes = [base.value(), earlier, later].into_iter().flatten().map(<[u8]>::len).sum();
-    let (ancestor, is_lost) = match base {
+    let (mut ancestor, is_lost) = match base {
         // A base that is not JSON was written under another policy, and says nothing about fields.
         Base::Value(kept) => parse(&kept.value).map_or((None, true), |document| (Some(document), false)),
         // Against a delete, even an empty object is an addition.
         Base::None => (earlier.and(later).and_then(|_| parse(b"{}").ok()), false),
         Base::Lost => (None, true),
     };
-    let mut serials = ancestor.as_ref().map_or(0, |ancestor| ancestor.nodes.len());
-    for document in documents.iter_mut().flatten() {
-        document.first_serial = serials as u32;
-        serials += document.nodes.len();
+    let mut serial = 0;
+    for document in ancestor.iter_mut().chain(documents.iter_mut().flatten()) {
+        serial = document.number_from(serial);
     }
     let [earlier, later] = documents.each_ref().map(|document| document.as_ref().map(Document::root));
     if is_lost && !rules.unites_if_lost && earlier.map(Value::meaning) != later.map(Value::meaning) {
@@ -135,5 +132,5 @@ fn merged(
 
 /// Parses a sibling, which may have been stored without validation.
 fn sibling(value: Option<&[u8]>) -> Result<Option<Document<'_>>, String> {
-    value.map(parse).transpose().map_err(|rejection| format!("a sibling is invalid: {}", rejection.message))
+    value.map(parse).transpose().map_err(|invalid| format!("a sibling is invalid: {}", invalid.message))
 }

@@ -1,10 +1,10 @@
+use merganser_json::DEPTH_MAX;
 use merganser_plugin_sdk::testing::{Choices, base, key, sibling, tombstone};
 use merganser_plugin_sdk::{RejectionKind, laws};
 use serde::de::IgnoredAny;
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::parse::DEPTH_MAX;
 
 fn configured(config: &str) -> KeyInfo {
     KeyInfo { config: config.into(), ..key("k") }

@@ -6,11 +6,10 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use merganser_json::{DEPTH_MAX, Kind, Value, parse, same_bytes};
 use merganser_plugin_sdk::Report;
 
-use crate::document::{Kind, Value, same_bytes};
 use crate::items::{Identity, align};
-use crate::parse::{DEPTH_MAX, parse};
 use crate::rows::{Aligned, EARLIER, LATER, Mark, Order, Row, Versions, same_text};
 use crate::rules::{Arrays, Edits, Removals, Rules, Scope};
 use crate::sequence::{self, Layout, TooMuchWork, Work};

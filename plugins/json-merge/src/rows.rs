@@ -1,6 +1,7 @@
 //! What matching the items of a container gives: a row for each item, with its three versions.
 
-use crate::document::{Value, same_bytes};
+use merganser_json::{Value, same_bytes};
+
 use crate::rules::Removals;
 
 /// The indexes of the sides.

@@ -10,8 +10,7 @@
 
 use std::borrow::Cow;
 
-use crate::document::{Kind, Value};
-use crate::parse::parse;
+use merganser_json::{Kind, Value, parse};
 
 const WORDS: &str = "latest, max, min, unresolved, edit-wins, removal-wins, removal-unresolved, sequence, value, \
                      set or by-key:FIELD";
@@ -81,7 +80,7 @@ impl Rules {
     }
 
     fn read(&mut self, config: &[u8]) -> Result<(), String> {
-        let document = parse(config).map_err(|rejection| rejection.message)?;
+        let document = parse(config).map_err(|invalid| invalid.message)?;
         if document.root().kind() != Kind::Object {
             return Err(r#"expected an object such as {"rules":{"/tags":"set"}}"#.into());
         }

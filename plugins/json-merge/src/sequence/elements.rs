@@ -2,9 +2,9 @@
 
 use gix_imara_diff::{Interner, Token};
 
+use merganser_json::{Kind, Value, identifier};
+
 use super::diff::Pairs;
-use crate::document::{Kind, Value};
-use crate::identifier;
 
 #[derive(Clone, Copy)]
 pub(super) struct Element<'a> {

@@ -2,12 +2,13 @@
 
 use gix_imara_diff::Interner;
 
+use merganser_json::identifier;
+
 use super::elements::{Element, Elements, Outcome, identities};
 use super::moves::Action;
 use super::readings::Readings;
 use super::work::Work;
 use super::{Sequence, similarity};
-use crate::identifier;
 use crate::rows::{EARLIER, LATER};
 
 impl Sequence<'_, '_> {

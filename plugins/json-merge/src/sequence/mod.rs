@@ -18,7 +18,8 @@ mod work;
 
 use gix_imara_diff::Token;
 
-use crate::document::{Kind, Value};
+use merganser_json::{Kind, Value};
+
 use crate::rows::{Aligned, EARLIER, LATER, Mark, Order, Row, Versions};
 use diff::Pairs;
 use elements::{Element, Elements, Outcome};

@@ -2,11 +2,11 @@
 
 use std::cmp::{Ordering, Reverse};
 
+use merganser_json::{Kind, Value, identifier};
+
 use super::diff::Pairs;
 use super::elements::Element;
 use super::work::{TooMuchWork, Work};
-use crate::document::{Kind, Value};
-use crate::identifier;
 
 /// Shares are counted in thousandths. Two containers are similar if they have half of their parts in common.
 const WHOLE: usize = 1000;

@@ -1,6 +1,6 @@
 //! Bounds the work of matching elements, so that a merge ends with a reason instead of running out of fuel.
 
-use crate::document::Value;
+use merganser_json::Value;
 
 /// The cost of reading a value by its meaning, for each byte and for each value inside it.
 const BYTE_COST: usize = 50;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::document::Value;
-use crate::identifier;
+use merganser_json::{Value, identifier};
+
 use crate::rows::same_text;
 
 /// For each side, its containers with their versions in the base. None is inside another.

@@ -3,10 +3,11 @@
 //! Paths cannot show that, because they change when a column is moved or another is inserted. So the base and the
 //! side are compared from the root down, and an object has moved if that does not pair its two versions.
 
+use merganser_json::{Kind, Value};
+
 use super::index::Index;
 use super::resemblance::{self, Resemblance};
 use super::{Changes, Transfer};
-use crate::document::{Kind, Value};
 use crate::items::{self, Identity};
 use crate::rows::{EARLIER, LATER, Versions, same_text};
 use crate::sequence::{self, Layout, TooMuchWork, Work};

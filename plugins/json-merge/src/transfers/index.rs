@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use gix_imara_diff::Interner;
 
+use merganser_json::{Kind, Value, identifier};
+
 use super::resemblance::{have_same_shape, may_be_reference};
-use crate::document::{Kind, Value};
-use crate::identifier;
 use crate::rules::{Arrays, Removals, Scope};
 
 /// An element with an id, in one version of the document.

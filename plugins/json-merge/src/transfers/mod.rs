@@ -13,7 +13,8 @@ mod resemblance;
 
 use std::ops::Range;
 
-use crate::document::Value;
+use merganser_json::Value;
+
 use crate::rows::{EARLIER, LATER, Mark, Row, Versions, same_text};
 use crate::rules::{Removals, Scope};
 use crate::sequence::{TooMuchWork, Work};

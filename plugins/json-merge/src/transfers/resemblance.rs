@@ -3,9 +3,9 @@
 
 use std::borrow::Cow;
 
+use merganser_json::{Kind, Value, identifier};
+
 use super::index::{Entry, Index};
-use crate::document::{Kind, Value};
-use crate::identifier;
 
 /// An id of this length, such as a UUID, is not given to two objects by chance.
 const GLOBAL_ID_BYTES: usize = 16;

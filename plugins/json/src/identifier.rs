@@ -18,7 +18,7 @@ fn rank(name: &[u8], names: &[&str]) -> Option<usize> {
 }
 
 /// Returns the member that holds an object's id, with the number 0, or else its key with 1, or else its name with 2.
-pub(crate) fn label(object: Value<'_>) -> Option<(usize, Value<'_>)> {
+pub fn label(object: Value<'_>) -> Option<(usize, Value<'_>)> {
     if object.kind() != Kind::Object {
         return None;
     }
@@ -48,20 +48,20 @@ fn id(object: Value<'_>) -> Option<Value<'_>> {
 }
 
 /// Returns what an id like `{"$oid":"65a1"}` wraps, and any other id as it is.
-pub(crate) fn unwrapped(id: Value<'_>) -> Value<'_> {
+pub fn unwrapped(id: Value<'_>) -> Value<'_> {
     let mut inside = id.descendants();
     if id.kind() == Kind::Object && inside.len() == 1 { inside.next().unwrap_or(id) } else { id }
 }
 
 /// Returns an object's id, or else the given member, if it is or wraps a string or a number.
-pub(crate) fn scalar<'a>(object: Value<'a>, field: Option<&str>) -> Option<Value<'a>> {
+pub fn scalar<'a>(object: Value<'a>, field: Option<&str>) -> Option<Value<'a>> {
     let id = field.map_or_else(|| id(object), |field| object.member(field));
     id.filter(|&id| matches!(unwrapped(id).kind(), Kind::String | Kind::Number))
 }
 
 /// Returns the members that may identify an object, although it was matched by another. Without an id, that
 /// includes those like `userId` and `user_id`, which may as well refer to something else.
-pub(crate) fn candidates(object: Value<'_>) -> impl Iterator<Item = Value<'_>> {
+pub fn candidates(object: Value<'_>) -> impl Iterator<Item = Value<'_>> {
     let has_id = id(object).is_some();
     let may_be_id = |name: &[u8]| rank(name, &IDS).or_else(|| rank(name, &DOUBTFUL_IDS)).is_some();
     let may_substitute = move |name: &[u8]| {
@@ -76,7 +76,7 @@ pub(crate) fn candidates(object: Value<'_>) -> impl Iterator<Item = Value<'_>> {
 }
 
 /// Returns whether two objects differ in a member that may identify them.
-pub(crate) fn differ(one: Value<'_>, other: Value<'_>) -> bool {
+pub fn differ(one: Value<'_>, other: Value<'_>) -> bool {
     let others: BTreeMap<_, _> = candidates(other).map(|member| (member.name(), member)).collect();
     candidates(one)
         .any(|member| others.get(&member.name()).is_some_and(|it| it.meaning() != member.meaning()))

@@ -2,24 +2,34 @@
 //!
 //! `serde_json` does not fit: it accepts a name twice, gives no positions, and would allocate every value.
 
-use merganser_plugin_sdk::Rejection;
-
 use crate::document::{Document, Node};
 use crate::string::decode;
 
 /// The deepest nesting of objects and arrays. Every recursion over a document fits a stack of 64 KiB.
-pub(crate) const DEPTH_MAX: usize = 128;
+pub const DEPTH_MAX: usize = 128;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-pub(crate) fn parse(text: &[u8]) -> Result<Document<'_>, Rejection> {
+/// Why a text is no document.
+#[derive(Debug)]
+pub struct Invalid {
+    /// Names the problem, its line and its column.
+    pub message: String,
+    /// It may be JSON, but is nested deeper than [`DEPTH_MAX`].
+    pub is_too_deep: bool,
+}
+
+/// Parses a text of less than 4 GiB.
+pub fn parse(text: &[u8]) -> Result<Document<'_>, Invalid> {
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     let document =
         Document { text, nodes: Vec::with_capacity(text.len() / 16 + 1), is_compact: true, first_serial: 0 };
     let mut parser = Parser { document, names: Vec::new() };
     match parser.root() {
         Ok(()) => Ok(parser.document),
-        Err(error) => Err(error.rejection(text)),
+        Err(error) => {
+            Err(Invalid { message: error.message(text), is_too_deep: matches!(error.0, Problem::Depth) })
+        }
     }
 }
 
@@ -42,7 +52,7 @@ enum Problem {
 }
 
 impl Error {
-    fn rejection(&self, text: &[u8]) -> Rejection {
+    fn message(&self, text: &[u8]) -> String {
         let before = &text[..self.1.min(text.len())];
         let line = before.iter().filter(|&&byte| byte == b'\n').count() + 1;
         let own_line = before.iter().rev().take_while(|&&byte| byte != b'\n');
@@ -62,13 +72,11 @@ impl Error {
             Problem::Duplicate => {
                 let end = string(text, self.1).map_or(self.1, |(end, _)| end);
                 let name: String = String::from_utf8_lossy(&text[self.1..end]).chars().take(100).collect();
-                return Rejection::malformed(format!("duplicate name {name} {at}"));
+                return format!("duplicate name {name} {at}");
             }
-            Problem::Depth => {
-                return Rejection::too_large(format!("JSON is nested deeper than {DEPTH_MAX} levels {at}"));
-            }
+            Problem::Depth => return format!("JSON is nested deeper than {DEPTH_MAX} levels {at}"),
         };
-        Rejection::malformed(format!("not JSON: expected {expected} {at}"))
+        format!("not JSON: expected {expected} {at}")
     }
 }
 

@@ -4,16 +4,16 @@ use std::cmp::Ordering;
 
 /// The number ±0.`digits` × 10^`exponent`. Each number has one such form.
 #[derive(PartialEq, Eq)]
-pub(crate) struct Decimal {
+pub struct Decimal {
     pub(crate) is_negative: bool,
     /// Neither the first digit nor the last is `0`. Zero has no digits, and the lowest exponent.
-    pub(crate) digits: Vec<u8>,
+    pub digits: Vec<u8>,
     pub(crate) exponent: i64,
 }
 
 impl Decimal {
     /// Parses a valid JSON number. Returns `None` if its exponent does not fit 32 bits.
-    pub(crate) fn parse(text: &[u8]) -> Option<Decimal> {
+    pub fn parse(text: &[u8]) -> Option<Decimal> {
         let is_negative = text.starts_with(b"-");
         let mut parts = text[usize::from(is_negative)..].split(|byte| matches!(byte, b'e' | b'E'));
         let mantissa = parts.next()?;
@@ -31,7 +31,8 @@ impl Decimal {
         })
     }
 
-    pub(crate) fn compare(&self, other: &Decimal) -> Ordering {
+    /// Compares two numbers by their value.
+    pub fn compare(&self, other: &Decimal) -> Ordering {
         let size = (self.exponent, &self.digits).cmp(&(other.exponent, &other.digits));
         other.is_negative.cmp(&self.is_negative).then(if self.is_negative { size.reverse() } else { size })
     }

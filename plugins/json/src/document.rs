@@ -1,13 +1,14 @@
 //! A parsed document: the positions of its values in the text, which stays where it is.
 
 use std::borrow::Cow;
+use std::mem;
 use std::ops::Range;
 
 use crate::number::Decimal;
 use crate::string::decode;
 
 /// A valid document.
-pub(crate) struct Document<'a> {
+pub struct Document<'a> {
     pub(crate) text: &'a [u8],
     /// Every value, each before those inside it.
     pub(crate) nodes: Vec<Node>,
@@ -30,8 +31,15 @@ pub(crate) struct Node {
 }
 
 impl Document<'_> {
-    pub(crate) fn root(&self) -> Value<'_> {
+    /// Returns the outermost value.
+    pub fn root(&self) -> Value<'_> {
         self.value(0)
+    }
+
+    /// Gives the values consecutive serial numbers from `first`, instead of 0. Returns the next free number.
+    pub fn number_from(&mut self, first: u32) -> u32 {
+        self.first_serial = first;
+        first + self.nodes.len() as u32
     }
 
     pub(crate) fn value(&self, index: u32) -> Value<'_> {
@@ -39,11 +47,16 @@ impl Document<'_> {
     }
 }
 
+/// The type of a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
+    /// Members in braces.
     Object,
+    /// Elements in brackets.
     Array,
+    /// Text in quotes.
     String,
+    /// A number of any size.
     Number,
     /// `true`, `false` or `null`.
     Literal,
@@ -51,7 +64,7 @@ pub(crate) enum Kind {
 
 /// A value in a document.
 #[derive(Clone, Copy)]
-pub(crate) struct Value<'a> {
+pub struct Value<'a> {
     document: &'a Document<'a>,
     index: u32,
 }
@@ -66,11 +79,12 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the value as it is written.
-    pub(crate) fn text(self) -> &'a [u8] {
+    pub fn text(self) -> &'a [u8] {
         self.slice(self.node().start, self.node().end)
     }
 
-    pub(crate) fn kind(self) -> Kind {
+    /// Returns the type.
+    pub fn kind(self) -> Kind {
         match self.document.text[self.node().start as usize] {
             b'{' => Kind::Object,
             b'[' => Kind::Array,
@@ -80,21 +94,23 @@ impl<'a> Value<'a> {
         }
     }
 
-    pub(crate) fn is_container(self) -> bool {
+    /// Returns whether this is an object or an array.
+    pub fn is_container(self) -> bool {
         matches!(self.kind(), Kind::Object | Kind::Array)
     }
 
     /// Returns a number that no other value of the merged documents has.
-    pub(crate) fn serial(self) -> u32 {
+    pub fn serial(self) -> u32 {
         self.document.first_serial + self.index
     }
 
     /// Returns the serial numbers of the values inside this one.
-    pub(crate) fn inner_serials(self) -> Range<u32> {
+    pub fn inner_serials(self) -> Range<u32> {
         self.serial() + 1..self.document.first_serial + self.node().next
     }
 
-    pub(crate) fn member(self, name: &str) -> Option<Value<'a>> {
+    /// Returns an object's member with this name.
+    pub fn member(self, name: &str) -> Option<Value<'a>> {
         if self.kind() != Kind::Object {
             return None;
         }
@@ -102,21 +118,37 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the name of a member, without quotes and escapes.
-    pub(crate) fn name(self) -> Cow<'a, [u8]> {
+    pub fn name(self) -> Cow<'a, [u8]> {
         decode(self.slice(self.node().name_start, self.node().name_end))
     }
 
+    /// Returns a member's name as it is written, with its quotes, and what lies between that and its value.
+    pub fn name_and_colon(self) -> (&'a [u8], &'a [u8]) {
+        let node = self.node();
+        (self.slice(node.name_start, node.name_end), self.slice(node.name_end, node.start))
+    }
+
+    /// Returns the whitespace and commas of an object or array: what precedes each child, and then the closing bracket.
+    pub fn gaps(self) -> impl Iterator<Item = &'a [u8]> {
+        let (mut from, close) = (self.node().start + 1, self.node().end - 1);
+        let children = self.children().map(|child| (child.node().name_start, child.node().end));
+        children
+            .chain([(close, close)])
+            .map(move |(start, end)| self.slice(mem::replace(&mut from, end), start))
+    }
+
     /// Returns the content of a string.
-    pub(crate) fn string(self) -> Option<Cow<'a, [u8]>> {
+    pub fn string(self) -> Option<Cow<'a, [u8]>> {
         (self.kind() == Kind::String).then(|| decode(self.text()))
     }
 
-    pub(crate) fn number(self) -> Option<Decimal> {
+    /// Returns the exact value of a number, unless its exponent is beyond 32 bits.
+    pub fn number(self) -> Option<Decimal> {
         (self.kind() == Kind::Number).then(|| Decimal::parse(self.text())).flatten()
     }
 
     /// Returns the members of an object or the elements of an array.
-    pub(crate) fn children(self) -> impl Iterator<Item = Value<'a>> {
+    pub fn children(self) -> impl Iterator<Item = Value<'a>> {
         let (mut next, end) = (self.index + 1, self.node().next);
         std::iter::from_fn(move || {
             let child = (next < end).then(|| self.document.value(next))?;
@@ -126,17 +158,17 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the values inside this one, at any depth.
-    pub(crate) fn descendants(self) -> impl ExactSizeIterator<Item = Value<'a>> {
+    pub fn descendants(self) -> impl ExactSizeIterator<Item = Value<'a>> {
         (self.index + 1..self.node().next).map(move |index| self.document.value(index))
     }
 
     /// Returns bytes that are equal for exactly those values that differ only in spelling and member order.
-    pub(crate) fn meaning(self) -> Vec<u8> {
+    pub fn meaning(self) -> Vec<u8> {
         self.meaning_without(&|_| false)
     }
 
     /// Returns the meaning of a member, followed by its name.
-    pub(crate) fn named_meaning(self) -> Vec<u8> {
+    pub fn named_meaning(self) -> Vec<u8> {
         let name = self.name();
         let mut out = Vec::with_capacity(self.text().len() + 16 + name.len());
         self.write_meaning(&|_| false, &mut out);
@@ -145,7 +177,7 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the meaning that the value would have without some array elements, at any depth.
-    pub(crate) fn meaning_without(self, is_skipped: &impl Fn(Value<'a>) -> bool) -> Vec<u8> {
+    pub fn meaning_without(self, is_skipped: &impl Fn(Value<'a>) -> bool) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.text().len() + 16);
         self.write_meaning(is_skipped, &mut out);
         out
@@ -184,16 +216,16 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Not inlined, so that the recursion above takes little stack.
+    /// Returns the members by name. Not inlined, so that the recursion above takes little stack.
     #[inline(never)]
-    pub(crate) fn sorted_members(self) -> Vec<(Cow<'a, [u8]>, Value<'a>)> {
+    pub fn sorted_members(self) -> Vec<(Cow<'a, [u8]>, Value<'a>)> {
         let mut members: Vec<_> = self.children().map(|member| (member.name(), member)).collect();
         members.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         members
     }
 
     /// Writes a member's name and the colon, and nothing for other values.
-    pub(crate) fn write_name(self, out: &mut Vec<u8>) {
+    pub fn write_name(self, out: &mut Vec<u8>) {
         if let name @ [_, ..] = self.slice(self.node().name_start, self.node().name_end) {
             out.extend_from_slice(name);
             out.push(b':');
@@ -201,7 +233,7 @@ impl<'a> Value<'a> {
     }
 
     /// Writes the value without whitespace, after its name if it is a member.
-    pub(crate) fn write(self, out: &mut Vec<u8>) {
+    pub fn write(self, out: &mut Vec<u8>) {
         if self.document.is_compact {
             return out.extend_from_slice(self.slice(self.node().name_start, self.node().end));
         }
@@ -223,7 +255,7 @@ impl<'a> Value<'a> {
 }
 
 /// Compares eight bytes at a time. In Wasm, `==` compares single bytes.
-pub(crate) fn same_bytes(one: &[u8], other: &[u8]) -> bool {
+pub fn same_bytes(one: &[u8], other: &[u8]) -> bool {
     let same = |(a, b): (&[u8; 8], &[u8; 8])| u64::from_le_bytes(*a) == u64::from_le_bytes(*b);
     one.len() == other.len()
         && match one.last_chunk().zip(other.last_chunk()) {
