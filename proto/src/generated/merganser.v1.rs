@@ -2372,6 +2372,48 @@ pub mod patch_request {
         }
     }
 }
+/// Decoding and encoding JSON can round numbers, fill in nulls and drop unknown fields. So a client encodes a document
+/// before and after its edit, and the node applies only the difference to the stored text. If each source's two texts
+/// are equal, `edited` is the result, and the call is not needed.
+///
+/// Fails with `InvalidValue`, of the kind `ambiguous`, if it is unclear where data that the encoding lacks belongs after
+/// the edit. The request may have 8 MiB.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RewriteRequest {
+    /// The keyspace that will get the result. The caller needs the right to write there.
+    #[prost(string, tag = "1")]
+    pub keyspace: ::prost::alloc::string::String,
+    /// The value that was edited, or the siblings that the edit resolves.
+    #[prost(message, repeated, tag = "2")]
+    pub sources: ::prost::alloc::vec::Vec<rewrite_request::Source>,
+    /// The client's encoding after the edit.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub edited: ::prost::bytes::Bytes,
+    /// The names of the fields that the encoding omits while they are zero or empty, such as those with Go's `omitempty`.
+    #[prost(string, repeated, tag = "4")]
+    pub omitted_fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of them that hold an object by value, so that their absence after the edit need not be a removal.
+    #[prost(string, repeated, tag = "5")]
+    pub omitted_objects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `RewriteRequest`.
+pub mod rewrite_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Source {
+        /// The value as it was read.
+        #[prost(bytes = "bytes", tag = "1")]
+        pub stored: ::prost::bytes::Bytes,
+        /// The client's encoding of what it decoded from `stored`.
+        #[prost(bytes = "bytes", tag = "2")]
+        pub encoded: ::prost::bytes::Bytes,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RewriteReply {
+    /// The edited document, in which all that the edit has not changed keeps its stored bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub value: ::prost::bytes::Bytes,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRequest {
     #[prost(string, tag = "1")]
@@ -3885,6 +3927,25 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("merganser.v1.Kv", "Patch"));
             self.inner.unary(req, path, codec).await
         }
+        /// Applies a client's edit to the text of a JSON document, and returns the text to put. It reads and stores nothing.
+        pub async fn rewrite(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RewriteRequest>,
+        ) -> std::result::Result<tonic::Response<super::RewriteReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/merganser.v1.Kv/Rewrite");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("merganser.v1.Kv", "Rewrite"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes the versions that the context covers.
         pub async fn delete(
             &mut self,
@@ -4143,6 +4204,11 @@ pub mod kv_server {
             &self,
             request: tonic::Request<super::PatchRequest>,
         ) -> std::result::Result<tonic::Response<super::WriteReply>, tonic::Status>;
+        /// Applies a client's edit to the text of a JSON document, and returns the text to put. It reads and stores nothing.
+        async fn rewrite(
+            &self,
+            request: tonic::Request<super::RewriteRequest>,
+        ) -> std::result::Result<tonic::Response<super::RewriteReply>, tonic::Status>;
         /// Deletes the versions that the context covers.
         async fn delete(
             &self,
@@ -4484,6 +4550,49 @@ pub mod kv_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PatchSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/merganser.v1.Kv/Rewrite" => {
+                    #[allow(non_camel_case_types)]
+                    struct RewriteSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::RewriteRequest>
+                    for RewriteSvc<T> {
+                        type Response = super::RewriteReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RewriteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::rewrite(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RewriteSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
