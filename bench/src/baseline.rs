@@ -219,6 +219,10 @@ impl Kv for Echo {
         unsupported()
     }
 
+    async fn rewrite(&self, _: Request<v1::RewriteRequest>) -> Result<Response<v1::RewriteReply>, Status> {
+        unsupported()
+    }
+
     async fn patch(&self, _: Request<v1::PatchRequest>) -> Result<Response<v1::WriteReply>, Status> {
         unsupported()
     }

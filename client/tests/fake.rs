@@ -319,6 +319,10 @@ impl kv_server::Kv for Node {
         self.write(Asked::Delete(request.into_inner()))
     }
 
+    async fn rewrite(&self, _: Request<v1::RewriteRequest>) -> Result<Response<v1::RewriteReply>, Status> {
+        Err(Status::unimplemented("this client rewrites documents by itself"))
+    }
+
     async fn patch(&self, _: Request<v1::PatchRequest>) -> Result<Response<v1::WriteReply>, Status> {
         Err(Status::unimplemented("the conformance suite covers patches"))
     }

@@ -4,8 +4,9 @@ use crate::cluster::{Cluster, problem, put, single};
 use bytes::Bytes;
 use merganser_proto::v1::{
     BatchGetRequest, BatchWriteRequest, DeleteRequest, GetReply, GetRequest, Moment, NowRequest,
-    PipelineRequest, PutRequest, Quorum, State, Want, WriteItem, get_frame, get_outcome, pipeline_reply,
-    pipeline_request, problem::Detail, quorum, sibling, write_item, write_outcome,
+    PipelineRequest, PutRequest, Quorum, RewriteRequest, State, Want, WriteItem, get_frame, get_outcome,
+    pipeline_reply, pipeline_request, problem::Detail, quorum, rewrite_request, sibling, write_item,
+    write_outcome,
 };
 use std::time::{Duration, Instant};
 use tonic::Code;
@@ -131,6 +132,35 @@ async fn a_write_on_a_condition_that_does_not_hold_is_refused_with_what_was_foun
     assert_eq!(values(&now), ["2"]);
     kv.delete(DeleteRequest { if_unchanged_since: now.context, ..delete }).await.unwrap();
     kv.put(if_absent("4")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_rewrite_keeps_the_stored_bytes_within_its_limits() {
+    let cluster = single("siblings").await;
+    let mut kv = cluster.kv(0).await;
+    let request = |[stored, encoded, edited]: [String; 3]| RewriteRequest {
+        keyspace: "k".into(),
+        sources: vec![rewrite_request::Source { stored: stored.into(), encoded: encoded.into() }],
+        edited: edited.into(),
+        ..Default::default()
+    };
+    let padded = |bytes| ["1.0, 1", "1,1", "1,2"].map(|rest| format!(r#"["{}",{rest}]"#, "x".repeat(bytes)));
+    for bytes in [0, 1_000_000] {
+        let reply = kv.rewrite(request(padded(bytes))).await.unwrap().into_inner();
+        assert!(reply.value.ends_with(b"\",1.0, 2]") && reply.value.len() == bytes + 11);
+    }
+    for bytes in [1 << 20, 3 << 20] {
+        let refusal = problem(&kv.rewrite(request(padded(bytes))).await.unwrap_err());
+        assert!(matches!(refusal.detail, Some(Detail::TooLarge(_))), "{refusal:?}");
+    }
+    for (texts, kind) in [
+        ([r#"[{"x":1},{"x":2}]"#, "[{},{}]", "[{}]"], "ambiguous"),
+        (["text", "1", "2"], "conflict"),
+        (["1.0", "1", ""], "malformed"),
+    ] {
+        let refusal = problem(&kv.rewrite(request(texts.map(String::from))).await.unwrap_err());
+        assert!(matches!(&refusal.detail, Some(Detail::InvalidValue(it)) if it.kind == kind), "{refusal:?}");
+    }
 }
 
 #[tokio::test]

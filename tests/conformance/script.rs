@@ -424,6 +424,10 @@ impl kv_server::Kv for Node {
     }
 
     /// Records a patch as a put of its text, because `Asked` has no patches.
+    async fn rewrite(&self, _: Request<v1::RewriteRequest>) -> Reply<v1::RewriteReply> {
+        Err(Status::unimplemented("the table of behaviors covers rewrites"))
+    }
+
     async fn patch(&self, request: Request<v1::PatchRequest>) -> Reply<v1::WriteReply> {
         self.put(request.map(|patch| {
             let v1::PatchRequest {

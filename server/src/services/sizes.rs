@@ -8,6 +8,8 @@ use merganser_proto::lists::ENTRIES_MAX;
 /// Maximum size of one request. It admits a put with the largest value, base and context. A slightly oversized
 /// value fits too, so that core can refuse it with a specific error.
 pub(crate) const CALL_BYTES_MAX: usize = (2 << 20) + (128 << 10);
+/// Maximum size of a request to rewrite a document. It admits three of the largest siblings, and their resolution.
+pub(crate) const REWRITE_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of a batch of writes.
 pub(crate) const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of one reply, which is the default limit of client libraries. Larger replies need

@@ -1,7 +1,6 @@
 //! An update changes only what the caller changed.
 
 use super::Cell;
-use crate::rust::text;
 use anyhow::{Result, bail, ensure};
 use merganser_client::Expiry;
 use serde_json::json;
@@ -61,13 +60,18 @@ pub(super) async fn expiry_can_be_renewed(cell: &mut Cell<'_>) -> Result<()> {
 }
 
 pub(super) async fn untouched_fields_stay(cell: &mut Cell<'_>) -> Result<()> {
-    let numbers = "[0.10000000000000001,12345678901234567.89,1.0,1E3,123456789012345678901]";
-    let expiry = put_with_metadata(cell, &format!(r#"{{"n":1,"numbers":{numbers}}}"#)).await?;
+    let document = |n| {
+        let numbers =
+            "[0.10000000000000001, 12345678901234567.89, 1.0, 1E3, -0, 1e400, 123456789012345678901]";
+        format!(r#"{{ "z": null, "n": {n}, "7": {numbers}, "\u00e9": "cut \ud83d", "__proto__": {{}} }}"#)
+            + "\n"
+    };
+    let expiry = put_with_metadata(cell, &document(1)).await?;
     // The other routes have no documents: they pass bytes, and the caller parses them.
-    if !["http", "cli"].contains(&cell.driver.client) {
+    let has_documents = !["http", "cli"].contains(&cell.driver.client);
+    if has_documents {
         cell.driver.ok(cell.key.op("document_set", json!({"field": "n", "json": 2}))).await?;
     }
-    let values = cell.values().await?;
-    ensure!(text(&values[0]).contains(numbers), "the document became {values}");
+    same!(cell.values().await?, json!([document(if has_documents { 2 } else { 1 })]));
     check_metadata(cell, expiry).await
 }

@@ -7,6 +7,7 @@ mod frames;
 mod pipeline;
 mod quota;
 pub(crate) mod retries;
+mod rewrite;
 mod watch_bases;
 mod watch_deltas;
 
@@ -34,6 +35,7 @@ use merganser_proto::v1::{
 use prost::Message;
 use quota::Quota;
 use retries::RetryAge;
+use rewrite::Rewrites;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::oneshot;
@@ -52,6 +54,7 @@ pub(crate) struct KvService {
     watches: Arc<Quota>,
     feeds: Arc<Quota>,
     deltas: Arc<WatchDeltas>,
+    rewrites: Arc<Rewrites>,
 }
 
 /// The call headers that apply to all requests of a call.
@@ -99,7 +102,17 @@ impl KvService {
         let watches =
             Quota::new("limits.watches_per_user", config.limits.watches_per_user, quota::RESERVED_WATCHES);
         let feeds = Quota::new("limits.feeds_per_user", config.limits.feeds_per_user, quota::RESERVED_FEEDS);
-        KvService { shared, ids, pipelined_max, batch_reply_bytes, watches, feeds, deltas: Arc::default() }
+        let rewrites = Arc::new(Rewrites::new(config.limits.plugin_threads as usize));
+        KvService {
+            shared,
+            ids,
+            pipelined_max,
+            batch_reply_bytes,
+            watches,
+            feeds,
+            deltas: Arc::default(),
+            rewrites,
+        }
     }
 
     /// Fits a request's timeout to the call's deadline, and warns about random request ids.
@@ -327,6 +340,11 @@ impl Kv for KvService {
     async fn patch(&self, call: Call<v1::PatchRequest>) -> Result<Response<WriteReply>, Status> {
         let headers = Headers::of(&call)?;
         self.write(&headers, admit::patch(&headers.requester, call.into_inner(), &self.ids)).await
+    }
+
+    async fn rewrite(&self, call: Call<v1::RewriteRequest>) -> Result<Response<v1::RewriteReply>, Status> {
+        Requester::of(&call)?.must(Right::Write, &call.get_ref().keyspace)?;
+        self.rewrites.run(call.into_inner()).await.map(Response::new)
     }
 
     async fn delete(&self, call: Call<DeleteRequest>) -> Result<Response<WriteReply>, Status> {

@@ -122,7 +122,7 @@ pub(crate) fn patch(patch: v1::PatchRequest, ids: &UserIds<'_>) -> Result<Reques
             return Err(invalid("format", "must be FORMAT_MERGE_PATCH or FORMAT_JSON_PATCH"));
         }
     };
-    let has_test = format == PatchFormat::JsonPatch && crate::node::resolve::patch::has_test(&patch.patch);
+    let has_test = format == PatchFormat::JsonPatch && merganser_json_edit::patch::has_test(&patch.patch);
     let basis = basis(patch.context, false, patch.if_unchanged_since, false)?;
     // A context says all that the patch follows.
     let session = session(patch.session).filter(|_| basis == Basis::Unsaid);

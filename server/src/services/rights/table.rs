@@ -39,6 +39,7 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("merganser.v1.Kv/Put", WRITE),
     // This needs both rights, because the outcome of a patch reveals parts of the document.
     ("merganser.v1.Kv/Patch", InKeyspace(&[Right::Read, Right::Write])),
+    ("merganser.v1.Kv/Rewrite", WRITE),
     ("merganser.v1.Kv/Delete", WRITE),
     ("merganser.v1.Kv/Apply", WRITE),
     ("merganser.v1.Kv/Query", READ),

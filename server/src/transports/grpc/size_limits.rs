@@ -7,7 +7,7 @@ use super::single_message::{self, SingleMessage};
 use crate::cluster::access::Requester;
 use crate::services::backups::{BackupsService, IMPORT_BYTES_MAX};
 use crate::services::messages::problem;
-use crate::services::sizes::{BATCH_BYTES_MAX, CALL_BYTES_MAX};
+use crate::services::sizes::{BATCH_BYTES_MAX, CALL_BYTES_MAX, REWRITE_BYTES_MAX};
 use merganser_core::model::catalog::Right;
 use merganser_proto::v1::backups_server::BackupsServer;
 use merganser_proto::v1::kv_server::{Kv, KvServer};
@@ -21,24 +21,18 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 
 /// The Kv service, with a message size limit for each method. Rights in a keyspace are checked only after
-/// decoding, so the large limit applies only to batches of someone who may write somewhere.
-pub(crate) struct SizedKv<T> {
-    calls: KvServer<T>,
-    batches: KvServer<T>,
-}
+/// decoding, so the large limits apply only to someone who may write somewhere.
+pub(crate) struct SizedKv<T>(KvServer<T>);
 
 impl<T> Clone for SizedKv<T> {
     fn clone(&self) -> SizedKv<T> {
-        SizedKv { calls: self.calls.clone(), batches: self.batches.clone() }
+        SizedKv(self.0.clone())
     }
 }
 
 impl<T> SizedKv<T> {
     pub(crate) fn new(kv: KvServer<T>) -> SizedKv<T> {
-        SizedKv {
-            calls: kv.clone().max_decoding_message_size(CALL_BYTES_MAX),
-            batches: kv.max_decoding_message_size(BATCH_BYTES_MAX),
-        }
+        SizedKv(kv)
     }
 }
 
@@ -56,11 +50,14 @@ impl<T: Kv> Service<http::Request<Body>> for SizedKv<T> {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Typed {
-        let is_writer = |requester: &Requester| requester.has_anywhere(Right::Write);
-        let is_large = request.uri().path().ends_with("/BatchWrite")
-            && request.extensions().get().is_some_and(is_writer);
-        let (service, bytes_max) =
-            if is_large { (&mut self.batches, BATCH_BYTES_MAX) } else { (&mut self.calls, CALL_BYTES_MAX) };
+        let is_writer =
+            || request.extensions().get().is_some_and(|it: &Requester| it.has_anywhere(Right::Write));
+        let bytes_max = match request.uri().path() {
+            "/merganser.v1.Kv/BatchWrite" if is_writer() => BATCH_BYTES_MAX,
+            "/merganser.v1.Kv/Rewrite" if is_writer() => REWRITE_BYTES_MAX,
+            _ => CALL_BYTES_MAX,
+        };
+        let mut service = self.0.clone().max_decoding_message_size(bytes_max);
         Typed { response: service.call(limited(request, bytes_max)), bytes_max }
     }
 }

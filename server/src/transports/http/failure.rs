@@ -3,7 +3,6 @@
 //! The body has the fields of `merganser.v1.Problem`, and the headers repeat its advice as gRPC's trailers do.
 
 use super::{documents, ids, json};
-use crate::node::resolve::patch;
 use crate::services::messages::problem::problem_of;
 use bytes::Bytes;
 use hyper::header::{ALLOW, ETAG, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -116,7 +115,9 @@ fn of_detail(detail: &Detail, retry: Retry) -> Option<StatusCode> {
         {
             StatusCode::PAYLOAD_TOO_LARGE
         }
-        Detail::InvalidValue(invalid) if invalid.kind == patch::CONFLICT => StatusCode::CONFLICT,
+        Detail::InvalidValue(invalid) if invalid.kind == merganser_json_edit::CONFLICT => {
+            StatusCode::CONFLICT
+        }
         Detail::InvalidValue(_) | Detail::RequestIdReused(_) => StatusCode::UNPROCESSABLE_ENTITY,
         Detail::KeyTooHot(_) => StatusCode::TOO_MANY_REQUESTS,
         Detail::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,

@@ -1,5 +1,6 @@
 use super::*;
 use PatchFormat::{JsonPatch, MergePatch};
+use merganser_json_edit::CONFLICT;
 
 /// Returns the patched document, or the kind of failure.
 fn patched(format: PatchFormat, document: &str, patch: &str) -> String {
@@ -20,10 +21,16 @@ fn merge_patches() {
             r#"{"y":2.0,"m":1,"b":3}"#,
             r#"{"z":1.10,"\u0061":1e400,"m":1,"y":2.0,"b":3}"#,
         ),
-        (r#" { "a" : { "x" : 1 , "y" : [ 2 ] } } "#, r#"{"a":{"x":null}}"#, r#"{"a":{"y":[ 2 ]}}"#),
+        (r#" { "a" : { "x" : 1 , "y" : [ 2 ] } } "#, r#"{"a":{"x":null}}"#, r#" { "a" : { "y" : [ 2 ] } } "#),
         ("", r#"{"a":{"x":null},"b":[null]}"#, r#"{"a":{},"b":[null]}"#),
         ("[1]", "{ }", "{}"),
-        ("{}", "[ ]", "[]"),
+        ("{}", "[ ]", "[ ]"),
+        ("{\n  \"a\": 1\n}\n", r#"{"b":2}"#, "{\n  \"a\": 1,\n  \"b\": 2\n}\n"),
+        (
+            r#"{"a":1,"b":2,"c":3}"#,
+            r#"{"a":null,"d":4,"e":5,"f":6,"c":0,"b":null}"#,
+            r#"{"c":0,"d":4,"e":5,"f":6}"#,
+        ),
         ("{}", r#"{"a":1,"a":2}"#, "malformed"),
         ("{}", "{", "malformed"),
         ("text", "{}", "conflict"),
@@ -84,7 +91,11 @@ fn growth_is_bounded() {
 #[test]
 fn depth_is_bounded() {
     let deep = format!("{}0{}", r#"{"a":"#.repeat(1_000), "}".repeat(1_000));
-    assert_eq!(patched(MergePatch, &deep, "{}"), deep);
+    assert_eq!(patched(MergePatch, &deep, "{}"), "conflict");
+    let path = |depth| "/0".repeat(depth);
+    let copy = |depth| format!(r#"{{"op":"copy","from":"","path":"{}"}}"#, path(depth));
+    let doublings = Vec::from_iter((0..10).map(|power| copy(1 << power))).join(",");
+    assert_eq!(patched(JsonPatch, "[0]", &format!("[{doublings}]")), "too-large");
     assert_eq!(patched(MergePatch, "{}", &deep), "too-large");
     assert_eq!(
         patched(JsonPatch, &deep, &format!(r#"[{{"op":"test","path":"","value":{deep}}}]"#)),

@@ -5,31 +5,39 @@
 //! holds for the new job, while the merge would apply the edit to the claimed one. So each array index must also still
 //! name the element that the client read. In doubt the patch fails, and its client reads again.
 
-use super::json::Json;
 use super::json_patch::Operation;
-use super::{Budget, Error, WORK_MAX};
-use merganser_core::model::plugin::CurrentValue;
+use super::tree::Json;
+use super::{Current, WORK_MAX};
+use crate::{Budget, Error, parse_stored};
+use merganser_json::Value;
 
 /// Fails unless the tests among these operations, which have succeeded on `base`, hold for the current value.
-pub(super) fn tests(operations: &[Operation], base: Json, current: &CurrentValue) -> Result<(), Error> {
+pub(super) fn tests(
+    operations: &[Operation<'_>],
+    base: Value<'_>,
+    current: Current<'_>,
+) -> Result<(), Error> {
     let Some(last_test) = operations.iter().rposition(Operation::is_test) else { return Ok(()) };
     let current = match current {
-        CurrentValue::Known(Some(value)) => value,
-        CurrentValue::Known(None) => {
+        Current::Known(Some(value)) => value,
+        Current::Known(None) => {
             return Err(Error::Conflict(
                 "the document has been deleted or has expired since it was read".into(),
             ));
         }
-        CurrentValue::Unknown => return Err(Error::CurrentUnknown),
+        Current::Unknown => return Err(Error::CurrentUnknown),
     };
-    let current = Json::parse(current)
-        .map_err(|why| Error::Conflict(format!("the stored value is not JSON: {why}")))?;
+    let current = parse_stored(current)?;
     // Whatever fails here, the remedy is to read again.
-    apply_to_both(&operations[..=last_test], base, current)
+    apply_to_both(&operations[..=last_test], Json::Text(base), Json::Text(current.root()))
         .map_err(|error| Error::Conflict(format!("the document has changed since it was read: {error}")))
 }
 
-fn apply_to_both(operations: &[Operation], mut base: Json, mut current: Json) -> Result<(), Error> {
+fn apply_to_both<'a>(
+    operations: &'a [Operation<'a>],
+    mut base: Json<'a>,
+    mut current: Json<'a>,
+) -> Result<(), Error> {
     let budget = &mut Budget(2 * WORK_MAX);
     for operation in operations {
         for path in operation.used_paths() {
@@ -45,14 +53,16 @@ fn apply_to_both(operations: &[Operation], mut base: Json, mut current: Json) ->
 /// is left for its operation to report.
 fn check_indexes(
     path: &[String],
-    base: &mut Json,
-    current: &mut Json,
+    base: &mut Json<'_>,
+    current: &mut Json<'_>,
     budget: &mut Budget,
 ) -> Result<(), Error> {
     let Some((token, rest)) = path.split_first() else { return Ok(()) };
     let children = match (base.expand(budget)?, current.expand(budget)?) {
-        (Json::Object(base), Json::Object(current)) => base.get_mut(token).zip(current.get_mut(token)),
-        (Json::Array(base), Json::Array(current)) => match token.parse::<usize>() {
+        (Json::Object(base), Json::Object(current)) => {
+            base.get_mut(token.as_bytes()).zip(current.get_mut(token.as_bytes()))
+        }
+        (Json::Array(_, base), Json::Array(_, current)) => match token.parse::<usize>() {
             Ok(index) if index < base.len().min(current.len()) => {
                 if !is_same_element(index, base, current, budget)? {
                     return Err(Error::Conflict(format!("an array has another element at index {index}")));
@@ -73,33 +83,25 @@ fn check_indexes(
 /// equal one.
 fn is_same_element(
     index: usize,
-    base: &mut [Json],
-    current: &mut [Json],
+    base: &mut [Json<'_>],
+    current: &mut [Json<'_>],
     budget: &mut Budget,
 ) -> Result<bool, Error> {
     if let (Some(one), Some(other)) = (id(&mut base[index], budget)?, id(&mut current[index], budget)?) {
-        return one.equals(other, 0, budget);
+        return Ok(one == other);
     }
-    if !base[index].equals(&mut current[index], 0, budget)? {
-        return Ok(false);
-    }
-    Ok(count_equal(base, index, budget)? == count_equal(current, index, budget)?)
+    let wanted = base[index].meaning(budget)?;
+    Ok(wanted == current[index].meaning(budget)?
+        && count_equal(base, &wanted, budget)? == count_equal(current, &wanted, budget)?)
 }
 
-fn id<'a>(element: &'a mut Json, budget: &mut Budget) -> Result<Option<&'a mut Json>, Error> {
-    match element.expand(budget)? {
-        Json::Object(object) => Ok(object.get_mut("id").filter(|id| !id.is_null())),
-        _ => Ok(None),
-    }
+/// Returns the meaning of an object's `id`.
+fn id(element: &mut Json<'_>, budget: &mut Budget) -> Result<Option<Vec<u8>>, Error> {
+    let Json::Object(object) = element.expand(budget)? else { return Ok(None) };
+    let id = object.get_mut(b"id").filter(|id| !matches!(id, Json::Text(id) if id.text() == b"null"));
+    id.map(|id| id.meaning(budget)).transpose()
 }
 
-/// Counts the elements that equal the one at `index`.
-fn count_equal(elements: &mut [Json], index: usize, budget: &mut Budget) -> Result<usize, Error> {
-    let (mut wanted, mut count) = (elements[index].clone(), 0);
-    for element in elements {
-        // Comparing values that are already parsed would otherwise be free.
-        budget.spend(size_of::<Json>() + element.to_bytes().len())?;
-        count += usize::from(wanted.equals(element, 0, budget)?);
-    }
-    Ok(count)
+fn count_equal(elements: &[Json<'_>], meaning: &[u8], budget: &mut Budget) -> Result<usize, Error> {
+    elements.iter().map(|element| Ok(usize::from(element.meaning(budget)? == meaning))).sum()
 }

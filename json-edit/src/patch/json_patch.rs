@@ -1,24 +1,24 @@
 //! JSON Patch (RFC 6902), with its paths in JSON Pointer notation (RFC 6901).
 
-use super::json::{Json, Object};
-use super::{Budget, DEPTH_MAX, Error};
+use super::tree::{Json, Name};
+use crate::{Budget, Error};
+use merganser_json::{DEPTH_MAX, Kind, Value};
 
-/// The cost of serializing one byte of a parsed value, and of shifting one element of an array.
-const COPY_COST: usize = 8;
+/// The cost of shifting one element of an array.
 const SHIFT_COST: usize = 2;
 
-pub(super) struct Operation {
+pub(super) struct Operation<'a> {
     path: Pointer,
-    action: Action,
+    action: Action<'a>,
 }
 
-enum Action {
-    Add(Json),
+enum Action<'a> {
+    Add(Value<'a>),
     Remove,
-    Replace(Json),
+    Replace(Value<'a>),
     Move(Pointer),
     Copy(Pointer),
-    Test(Json),
+    Test(Value<'a>),
 }
 
 struct Pointer {
@@ -27,27 +27,26 @@ struct Pointer {
 }
 
 /// Parses all operations first, so that a malformed patch is reported as such whatever the document is.
-pub(super) fn parse(mut patch: Json, budget: &mut Budget) -> Result<Vec<Operation>, Error> {
-    patch.expand(budget)?;
-    let Json::Array(elements) = patch else {
+pub(super) fn parse(patch: Value<'_>) -> Result<Vec<Operation<'_>>, Error> {
+    if patch.kind() != Kind::Array {
         return Err(Error::Malformed("a JSON Patch must be an array of operations".into()));
-    };
-    elements.into_iter().map(|element| Operation::parse(element, budget)).collect()
+    }
+    patch.children().map(Operation::parse).collect()
 }
 
-impl Operation {
-    fn parse(mut element: Json, budget: &mut Budget) -> Result<Operation, Error> {
-        let Json::Object(members) = element.expand(budget)? else {
+impl<'a> Operation<'a> {
+    fn parse(members: Value<'a>) -> Result<Operation<'a>, Error> {
+        if members.kind() != Kind::Object {
             return Err(Error::Malformed("each operation must be an object".into()));
-        };
-        let path = Pointer::parse(take_string(members, "path")?)?;
-        let action = match take_string(members, "op")?.as_str() {
-            "add" => Action::Add(take(members, "value")?),
+        }
+        let path = Pointer::parse(string(members, "path")?)?;
+        let action = match string(members, "op")?.as_str() {
+            "add" => Action::Add(member(members, "value")?),
             "remove" => Action::Remove,
-            "replace" => Action::Replace(take(members, "value")?),
-            "move" => Action::Move(Pointer::parse(take_string(members, "from")?)?),
-            "copy" => Action::Copy(Pointer::parse(take_string(members, "from")?)?),
-            "test" => Action::Test(take(members, "value")?),
+            "replace" => Action::Replace(member(members, "value")?),
+            "move" => Action::Move(Pointer::parse(string(members, "from")?)?),
+            "copy" => Action::Copy(Pointer::parse(string(members, "from")?)?),
+            "test" => Action::Test(member(members, "value")?),
             other => {
                 let known = "add, remove, replace, move, copy or test";
                 return Err(Error::Malformed(format!("{other:?} is not an operation; use {known}")));
@@ -71,12 +70,12 @@ impl Operation {
         }
     }
 
-    pub(super) fn apply(&self, document: &mut Json, budget: &mut Budget) -> Result<(), Error> {
+    pub(super) fn apply(&'a self, document: &mut Json<'a>, budget: &mut Budget) -> Result<(), Error> {
         let Operation { path, action } = self;
         match action {
-            Action::Add(value) => path.add(document, value.clone(), budget)?,
+            Action::Add(value) => path.add(document, Json::Text(*value), budget)?,
             Action::Remove => drop(path.remove(document, budget)?),
-            Action::Replace(value) => *path.find(document, budget)? = value.clone(),
+            Action::Replace(value) => *path.find(document, budget)? = Json::Text(*value),
             Action::Move(from) if from.tokens == path.tokens => {
                 from.find(document, budget)?;
             }
@@ -84,15 +83,18 @@ impl Operation {
                 return Err(Error::Malformed(format!("{:?} cannot be moved into itself", from.text)));
             }
             Action::Move(from) => {
-                let value = as_text(&from.remove(document, budget)?, budget)?;
+                let value = from.remove(document, budget)?;
+                value.pay_for_placing(path.tokens.len(), budget)?;
                 path.add(document, value, budget)?;
             }
             Action::Copy(from) => {
-                let value = as_text(from.find(document, budget)?, budget)?;
+                let value = from.find(document, budget)?;
+                value.pay_for_placing(path.tokens.len(), budget)?;
+                let value = value.clone();
                 path.add(document, value, budget)?;
             }
             Action::Test(value) => {
-                if !path.find(document, budget)?.equals(&mut value.clone(), path.tokens.len(), budget)? {
+                if path.find(document, budget)?.meaning(budget)? != value.meaning() {
                     return Err(Error::Conflict(format!("the test of {:?} failed", path.text)));
                 }
             }
@@ -101,19 +103,12 @@ impl Operation {
     }
 }
 
-/// Returns a copy as text. Moving parsed values into one another could nest them without limit.
-fn as_text(value: &Json, budget: &mut Budget) -> Result<Json, Error> {
-    let text = value.to_bytes();
-    budget.spend(text.len() * COPY_COST)?;
-    Ok(Json::Text(text))
+fn member<'a>(operation: Value<'a>, name: &str) -> Result<Value<'a>, Error> {
+    operation.member(name).ok_or_else(|| Error::Malformed(format!("an operation lacks its {name:?}")))
 }
 
-fn take(operation: &mut Object, name: &str) -> Result<Json, Error> {
-    operation.remove(name).ok_or_else(|| Error::Malformed(format!("an operation lacks its {name:?}")))
-}
-
-fn take_string(operation: &mut Object, name: &str) -> Result<String, Error> {
-    let string = take(operation, name)?.as_string();
+fn string(operation: Value<'_>, name: &str) -> Result<String, Error> {
+    let string = member(operation, name)?.string().and_then(|string| String::from_utf8(string.into()).ok());
     string.ok_or_else(|| Error::Malformed(format!("the {name:?} of an operation must be a string")))
 }
 
@@ -144,20 +139,24 @@ impl Pointer {
         }
     }
 
-    fn find<'a>(&self, document: &'a mut Json, budget: &mut Budget) -> Result<&'a mut Json, Error> {
+    fn find<'a, 'b>(
+        &self,
+        document: &'b mut Json<'a>,
+        budget: &mut Budget,
+    ) -> Result<&'b mut Json<'a>, Error> {
         self.follow(&self.tokens, document, budget)
     }
 
-    fn follow<'a>(
+    fn follow<'a, 'b>(
         &self,
         tokens: &[String],
-        mut value: &'a mut Json,
+        mut value: &'b mut Json<'a>,
         budget: &mut Budget,
-    ) -> Result<&'a mut Json, Error> {
+    ) -> Result<&'b mut Json<'a>, Error> {
         for token in tokens {
             value = match value.expand(budget)? {
-                Json::Object(object) => object.get_mut(token).ok_or_else(|| self.missing())?,
-                Json::Array(elements) => {
+                Json::Object(object) => object.get_mut(token.as_bytes()).ok_or_else(|| self.missing())?,
+                Json::Array(_, elements) => {
                     let index = self.index(token, elements.len())?;
                     &mut elements[index]
                 }
@@ -167,15 +166,15 @@ impl Pointer {
         Ok(value)
     }
 
-    fn add(&self, document: &mut Json, value: Json, budget: &mut Budget) -> Result<(), Error> {
+    fn add<'a>(&'a self, document: &mut Json<'a>, value: Json<'a>, budget: &mut Budget) -> Result<(), Error> {
         let Some((last, parents)) = self.tokens.split_last() else {
             *document = value;
             return Ok(());
         };
         match self.follow(parents, document, budget)?.expand(budget)? {
-            Json::Object(object) => *object.get_or_append(last.clone()) = value,
-            Json::Array(elements) if last == "-" => elements.push(value),
-            Json::Array(elements) => {
+            Json::Object(object) => object.set(Name::Added(last), value),
+            Json::Array(_, elements) if last == "-" => elements.push(value),
+            Json::Array(_, elements) => {
                 let index = self.index(last, elements.len() + 1)?;
                 budget.spend((elements.len() - index) * SHIFT_COST)?;
                 elements.insert(index, value);
@@ -185,13 +184,13 @@ impl Pointer {
         Ok(())
     }
 
-    fn remove(&self, document: &mut Json, budget: &mut Budget) -> Result<Json, Error> {
+    fn remove<'a>(&self, document: &mut Json<'a>, budget: &mut Budget) -> Result<Json<'a>, Error> {
         let Some((last, parents)) = self.tokens.split_last() else {
             return Err(Error::Malformed("a patch cannot remove the whole document; delete the key".into()));
         };
         match self.follow(parents, document, budget)?.expand(budget)? {
-            Json::Object(object) => object.remove(last).ok_or_else(|| self.missing()),
-            Json::Array(elements) => {
+            Json::Object(object) => object.remove(last.as_bytes()).ok_or_else(|| self.missing()),
+            Json::Array(_, elements) => {
                 let index = self.index(last, elements.len())?;
                 budget.spend((elements.len() - index) * SHIFT_COST)?;
                 Ok(elements.remove(index))
