@@ -211,21 +211,27 @@ impl Release {
 
     /// Runs an operator's command against a pod until it succeeds with the expected words in its output.
     fn run(&self, pod: usize, words: &str, expected: &str) -> String {
-        eventually(words, || {
-            let mut command = merganser(self.dir.path());
-            command.args(["--tls", "certs/clients/operator", "--node", &self.addresses[pod][0]]);
-            let output = command.args(words.split(' ')).output()?;
-            let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-            ensure!(output.status.success() && stdout.contains(expected), "{output:?}");
-            Ok(stdout)
-        })
+        eventually(words, || self.try_run(pod, words, expected))
+    }
+
+    fn try_run(&self, pod: usize, words: &str, expected: &str) -> anyhow::Result<String> {
+        let mut command = merganser(self.dir.path());
+        command.args(["--tls", "certs/clients/operator", "--node", &self.addresses[pod][0]]);
+        let output = command.args(words.split(' ')).output()?;
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        ensure!(output.status.success() && stdout.contains(expected), "{output:?}");
+        Ok(stdout)
     }
 
     /// Previews a membership change, commits it with the command that the preview prints, and waits for it to
     /// finish.
     fn change(&self, pod: usize, edit: &str) {
-        let preview = self.run(pod, &format!("cluster preview {edit}"), "next: ");
-        let commit = preview.rsplit_once("next: merganser ").unwrap().1.trim();
+        // The end of a rebuild outdates an earlier preview, and the operator is then told to preview again.
+        let commit = eventually(edit, || {
+            let preview = self.run(pod, &format!("cluster preview {edit}"), "next: ");
+            let commit = preview.rsplit_once("next: merganser ").unwrap().1.trim();
+            self.try_run(pod, commit, "").map(|_| commit.to_owned())
+        });
         self.run(pod, &format!("{commit} --wait"), "");
     }
 
