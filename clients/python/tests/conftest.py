@@ -14,12 +14,13 @@ from google.protobuf import any_pb2
 from google.rpc import status_pb2
 
 import merganser
-from merganser.v1 import conflicts_pb2, keyspaces_pb2
+from merganser.v1 import cluster_pb2, conflicts_pb2, keyspaces_pb2
 from merganser.v1 import kv_pb2 as kv
 
 # This poller runs every five seconds, which completes a handshake with grpcio's server but not with a node.
 os.environ["GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS"] = "0"
 FAILURES = json.loads((Path(__file__).parents[2] / "conformance" / "failures.json").read_text())
+CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
 def add_advice(problem):
@@ -39,6 +40,9 @@ class Node(grpc.GenericRpcHandler):
 
     def service(self, details):
         service, name = details.method.rsplit(".", 1)[1].split("/")
+        if name == "Topology":
+            reply = cluster_pb2.TopologyReply().SerializeToString()
+            return grpc.unary_stream_rpc_method_handler(lambda *_: iter([reply]))
         file = {"Kv": kv, "Keyspaces": keyspaces_pb2, "Conflicts": conflicts_pb2}[service]
         method = file.DESCRIPTOR.services_by_name[service].methods_by_name[name]
 
@@ -60,21 +64,30 @@ class Node(grpc.GenericRpcHandler):
                 detail.Pack(reply)
                 status = status_pb2.Status(details=[detail]).SerializeToString()
                 context.set_trailing_metadata([("grpc-status-details-bin", status)])
-                context.abort(grpc.StatusCode.ABORTED, "scripted")
+                context.abort(CODES[reply.code] if reply.code else grpc.StatusCode.ABORTED, "scripted")
             return reply
 
         parse = getattr(file, method.input_type.name).FromString
         return grpc.unary_unary_rpc_method_handler(handle, parse, lambda reply: reply.SerializeToString())
 
 
-@pytest.fixture
-def node():
+def serve():
     node = Node()
     server = grpc.server(ThreadPoolExecutor(4), handlers=[node])
     node.address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     server.start()
     yield node
     server.stop(None).wait()
+
+
+@pytest.fixture
+def node():
+    yield from serve()
+
+
+@pytest.fixture
+def other_node():
+    yield from serve()
 
 
 @pytest.fixture

@@ -294,12 +294,6 @@ def test_calls_on_conflicts_check_their_arguments(db, done):
             done(call())
 
 
-def test_moved_numbers_keep_their_digits(db, node, done):
-    node.replies["Get"] = [found(b'{"a":[1e2,0.10000000000000001],"b":1.50,"c":1e999}')]
-    done(db.keyspace("k").document("a").update(lambda old: {"a": old["a"][1:], "b": 0.1, "d": old["c"]}))
-    assert node.requests["Put"][0].value == b'{"a":[0.10000000000000001],"b":0.1,"d":1e999}'
-
-
 def test_items_of_a_batch_take_request_ids(db, node, done):
     chosen = bytes(range(16))
     writes = [Apply("a", "+1", request_id=chosen), Apply("a", "+1", request_id=b"")]

@@ -1,12 +1,12 @@
 // Typed handles on one key of a keyspace with a built-in plugin.
 
+import { Draft } from "./draft.js";
 import type { Entry } from "./entry.js";
 import { InvalidArgument, InvalidValue, ServerError, Unresolved } from "./errors.js";
-import { type Dot, State } from "./generated/merganser/v1/kv.js";
-import type { Key } from "./input.js";
+import { type Dot, type RewriteRequest_Source as Source, State } from "./generated/merganser/v1/kv.js";
+import { type Key, toKey } from "./input.js";
 import { type Json, parseJson, stringifyJson } from "./json.js";
 import type { Keyspace } from "./keyspace.js";
-import { keepNumbers } from "./numbers.js";
 import { latest } from "./observed.js";
 import type { ApplyOptions, DocumentUpdateOptions, PutOptions, QueryOptions } from "./options.js";
 import type { Written } from "./results.js";
@@ -142,8 +142,8 @@ export class JsonDocument<T = Json> extends Handle {
 
   /**
    * Writes and returns what `edit` makes of the document. The result does not include concurrent writes that it was
-   * merged with. Untouched numbers keep all their digits. See `Keyspace.update` for when `edit` runs again, and for the
-   * expiry and the content type. Without `onConflict`, siblings fail with `Unresolved`.
+   * merged with. What `edit` does not touch keeps its bytes. See `Keyspace.update` for when `edit` runs again, and for
+   * the expiry and the content type. Without `onConflict`, siblings fail with `Unresolved`.
    *
    * A result that looks like the byproduct of an edit in place fails with `InvalidArgument`: a part of the document
    * (return a copy if you mean that), anything but an object for an object, or a primitive value for an array.
@@ -153,23 +153,26 @@ export class JsonDocument<T = Json> extends Handle {
     options?: QueryOptions & PutOptions & DocumentUpdateOptions<T>,
   ): Promise<T> {
     let document: T | undefined;
+    const { store } = this.keyspace;
+    const rewrite = (sources: Source[], edited: Buffer): Promise<Buffer> =>
+      store.rewrite(toKey(this.key), sources, edited, store.options(options));
     const decide = async (entry: Entry): Promise<Round> => {
       if (options?.onConflict && entry.exists && entry.siblings.length > 1) {
-        const resolved = await options.onConflict(entry.values.map((value) => parseJson(value) as T));
-        return { resolution: keepNumbers(entry.values.join(" "), stringifyJson(resolved)) };
+        const draft = new Draft(entry.values);
+        return { resolution: await draft.textOf(await options.onConflict(draft.documents as T[]), rewrite) };
       }
-      const given = entry.json();
-      const formerParts = partsOf(given);
+      const draft = new Draft(entry.value ? [entry.value] : []);
+      const given = draft.documents.at(0);
       document = await edit(given as T | undefined);
       // `(board) => board.todo.push(card)` would otherwise replace the board with a number.
       if (document === undefined || nesting(document) < nesting(given)) {
         throw new InvalidArgument("`edit` must return the edited document");
       }
       // `(board) => board.todo.pop()` would replace it with one card.
-      if (document !== given && (formerParts.has(document) || partsOf(given).has(document))) {
+      if (document !== given && draft.hasPart(document)) {
         throw new InvalidArgument("`edit` returned a part of the document; return all of it, or a copy of the part");
       }
-      return { edit: keepNumbers(entry.text() ?? "", stringifyJson(document)) };
+      return { edit: await draft.textOf(document, rewrite) };
     };
     const { merge } = await update(this.keyspace, this.key, decide, options, "application/json", (entry) => {
       if (!entry.exists) throw new Unresolved("the document has been deleted");
@@ -184,17 +187,4 @@ export class JsonDocument<T = Json> extends Handle {
 function nesting(value: unknown): number {
   if (typeof value !== "object" || value === null) return 0;
   return Array.isArray(value) ? 1 : 2;
-}
-
-/** Returns a document and all objects and arrays in it. */
-function partsOf(document: unknown): Set<unknown> {
-  const parts = new Set([document]);
-  // The loop also visits the parts that it adds.
-  for (const part of parts) {
-    if (typeof part !== "object" || part === null) continue;
-    for (const inner of Object.values(part)) {
-      if (typeof inner === "object" && inner !== null) parts.add(inner);
-    }
-  }
-  return parts;
 }

@@ -5,12 +5,15 @@ import { status, type ServiceError } from "@grpc/grpc-js";
 import * as errors from "./errors.js";
 import {
   InvalidContext_Reason,
+  KvService,
   Problem,
   Problem_Effect,
   Problem_Retry,
   type Resolution,
   Resolution_Kind,
 } from "./generated/merganser/v1/kv.js";
+
+export const TOO_OLD = "the node is too old for this client; upgrade the cluster first";
 
 type ErrorClass = new (message: string, options: { problem?: Problem }) => errors.MerganserError;
 
@@ -80,10 +83,14 @@ function classOfDetail(problem: Problem): ErrorClass | undefined {
   return BY_DETAIL.find(([detail]) => problem[detail] !== undefined)?.[1];
 }
 
-export function fromStatus(address: string, error: ServiceError): errors.MerganserError {
+export function fromStatus(address: string, error: ServiceError, path?: string): errors.MerganserError {
+  const { code, details } = error;
+  if (code === status.UNIMPLEMENTED && path === KvService.rewrite.path) {
+    // During an upgrade, another node may have the method.
+    return new errors.Unavailable(`${address}: ${TOO_OLD}`, false);
+  }
   const problem = problemOf(error);
   if (problem) return fromProblem(problem);
-  const { code, details } = error;
   // grpc-js reports its own failures to encode and decode only in the text.
   if (details.startsWith("Request message serialization failure")) return new errors.InvalidArgument(details);
   if (details.startsWith("Response message parsing error")) return new errors.ServerError(details);

@@ -6,7 +6,7 @@ import { type ChannelOptions, Client, connectivityState, Metadata, type ServiceE
 import { onAbort, wait } from "./abort.js";
 import { channelCredentials } from "./credentials.js";
 import { InvalidArgument, Late, ServerError, TooLarge, Unavailable } from "./errors.js";
-import { fromStatus, isReplyTooLarge } from "./failures.js";
+import { fromStatus, isReplyTooLarge, TOO_OLD } from "./failures.js";
 import { ClusterService, type TopologyReply } from "./generated/merganser/v1/cluster.js";
 import { type GetFrame, type GetReply, type GetRequest, KvService, type Moment } from "./generated/merganser/v1/kv.js";
 import { Health, type Monitor } from "./health.js";
@@ -236,7 +236,7 @@ export class Link {
         this.#freshClock() ?? (await this.readClock(attempt));
       if (!heedsStoreBy) {
         this.forgetClock();
-        throw new Unavailable(`${this.address}: the node is too old for this client; upgrade the cluster first`, false);
+        throw new Unavailable(`${this.address}: ${TOO_OLD}`, false);
       }
       const timeoutMs = nodeTimeoutMs(attempt);
       const runningMs = moment.runningMs + BigInt(Math.floor(performance.now() - at) + timeoutMs);
@@ -338,7 +338,7 @@ export class Link {
       }
       const call = begin(this.#headersFor(path, traceparent), { deadline: Date.now() + remaining }, (error, reply) => {
         stopListening?.();
-        if (error) reject(this.#explain(fromStatus(this.address, error)));
+        if (error) reject(this.#explain(fromStatus(this.address, error, path)));
         else resolve(reply as Reply);
       });
       const cancel = (): void => {

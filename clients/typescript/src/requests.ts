@@ -1,5 +1,6 @@
 // Builds the messages of requests from the caller's arguments.
 
+import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { ContextRequired, InvalidArgument } from "./errors.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, choice, duration, type KeyParts, orEmpty, toValue, UINT32_MAX, wholeNumber } from "./input.js";
@@ -204,4 +205,23 @@ export function timed(write: Write, until: wire.Moment, timeoutMs: number, retry
   if ("delete" in write) return { delete: { ...write.delete, until, timeoutMs, retryOfMsAgo } };
   if ("patch" in write) return { patch: { ...write.patch, until, timeoutMs, retryOfMsAgo } };
   return { apply: { ...write.apply, until, timeoutMs, retryOfMsAgo } };
+}
+
+type Rewrite = Pick<wire.RewriteRequest, "keyspace" | "sources" | "edited">;
+
+/** `Kv.Rewrite`, with an encoder that copies the texts once. The generated one copies them about four times. */
+export const REWRITE = {
+  ...wire.KvService.rewrite,
+  requestSerialize: ({ keyspace, sources, edited }: Rewrite): Buffer =>
+    Buffer.concat([
+      ...field(1, [Buffer.from(keyspace)]),
+      ...sources.flatMap(({ stored, encoded }) => field(2, [...field(1, [stored]), ...field(2, [encoded])])),
+      ...field(3, [edited]),
+    ]),
+};
+
+/** Puts the tag and the length of a protobuf field before the chunks of its content. */
+function field(number: number, chunks: Uint8Array[]): Uint8Array[] {
+  const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+  return [new BinaryWriter().tag(number, WireType.LengthDelimited).uint32(length).finish(), ...chunks];
 }

@@ -3,7 +3,7 @@
 import type { Cluster, FailedAttempt } from "./cluster.js";
 import { Entry } from "./entry.js";
 import { BaseNeeded, type PendingWrite, ServerError, Uncertain } from "./errors.js";
-import { checkResolved, fromProblem, typed } from "./failures.js";
+import { checkResolved, fromProblem, TOO_OLD, typed } from "./failures.js";
 import * as wire from "./generated/merganser/v1/kv.js";
 import { type Bytes, EMPTY, type KeyParts, refuseRequestId, toBuffer } from "./input.js";
 import { type Attempt, type Link, type Method, nodeTimeoutMs } from "./link.js";
@@ -23,6 +23,7 @@ import {
   payloadBytes,
   quorum,
   replacedBy,
+  REWRITE,
   type Target,
   targetOf,
   timed,
@@ -183,9 +184,28 @@ export class Store {
 
   #recordRead(request: Read, reply: { context: Buffer; heedsAtLeast: boolean }): void {
     if (request.atLeast.length > 0 && !reply.heedsAtLeast) {
-      throw new ServerError("the node is too old for this client; upgrade the cluster first");
+      throw new ServerError(TOO_OLD);
     }
     this.session.recordRead(this.name, request, request.session, reply.context);
+  }
+
+  /** Has a node apply an edit to the stored text of a document. That changes nothing, so it is sent like a read. */
+  async rewrite(
+    { key }: KeyParts,
+    sources: wire.RewriteRequest_Source[],
+    edited: Buffer,
+    options: CallOptions,
+  ): Promise<Buffer> {
+    const request = { keyspace: this.name, sources, edited };
+    const { value } = await this.cluster.run({
+      kind: "read",
+      limits: this.cluster.begin(options),
+      target: { keyspace: this.name, key },
+      bytes: () => sources.reduce((sum, { stored, encoded }) => sum + stored.length + encoded.length, edited.length),
+      send: (link, attempt) => link.call(REWRITE, request, attempt),
+    });
+    if (value.length === 0) throw new ServerError("the reply to `Rewrite` has no value");
+    return value;
   }
 
   async write(write: Write, options: CallOptions, sending: Sending = {}): Promise<Written> {

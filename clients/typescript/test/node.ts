@@ -5,6 +5,7 @@ import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as grpc from "@grpc/grpc-js";
+import { ClusterService, TopologyReply } from "../src/generated/merganser/v1/cluster.js";
 import { ConflictsService } from "../src/generated/merganser/v1/conflicts.js";
 import { KeyspacesService } from "../src/generated/merganser/v1/keyspaces.js";
 import * as wire from "../src/generated/merganser/v1/kv.js";
@@ -22,8 +23,19 @@ type Methods = typeof METHODS;
 type RequestOf<Name extends keyof Methods> = ReturnType<Methods[Name]["requestDeserialize"]>;
 export type Script = { [Name in keyof Methods]?: (request: RequestOf<Name>) => object | Promise<object> };
 
-/** Starts a node and connects to it. A method that returns a `problem` fails with it. */
-export async function scripted(t: TestContext, script: Script, options?: ConnectOptions): Promise<Client> {
+/** Starts a node for each script, and connects to them. A method that returns a `problem` fails with it. */
+export async function scripted(t: TestContext, scripts: Script | Script[], options?: ConnectOptions): Promise<Client> {
+  const nodes = await Promise.all([scripts].flat().map(serve));
+  const addresses = nodes.map(({ port }) => `127.0.0.1:${port}`);
+  const db = await connect(addresses.join(), { attemptTimeoutMs: 60_000, timeoutMs: 60_000, ...options });
+  t.after(() => {
+    db.close();
+    for (const { server } of nodes) server.forceShutdown();
+  });
+  return db;
+}
+
+async function serve(script: Script): Promise<{ server: grpc.Server; port: number }> {
   const now = () => ({ moment: { session: 1n, runningMs: 1000n, storeByMs: 0n }, heedsStoreBy: true });
   const server = new grpc.Server();
   for (const [name, answer] of Object.entries({ now, ...script })) {
@@ -35,13 +47,10 @@ export async function scripted(t: TestContext, script: Script, options?: Connect
     };
     server.addService({ [name]: method }, { [name]: handle });
   }
+  const topology = (call: grpc.ServerWritableStream<unknown, TopologyReply>) => call.write(TopologyReply.create());
+  server.addService({ topology: ClusterService.topology }, { topology });
   const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", grpc.ServerCredentials.createInsecure());
-  const db = await connect(`127.0.0.1:${port}`, { attemptTimeoutMs: 60_000, timeoutMs: 60_000, ...options });
-  t.after(() => {
-    db.close();
-    server.forceShutdown();
-  });
-  return db;
+  return { server, port };
 }
 
 function statusOf(problem: wire.Problem): Partial<grpc.StatusObject> {

@@ -8,6 +8,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable
 from time import monotonic
+from typing import NamedTuple
 
 from merganser import errors
 from merganser._datacenter import Nodes
@@ -34,6 +35,17 @@ _FAILING_FOR = 5
 _SILENT_AFTER = 0.05
 # The part of its time that a request may spend on fetching the ring.
 _RING_SHARE = 0.1
+
+
+class Placement(NamedTuple):
+    """Stands in for a request that names no key, so that it is routed and queued like those of this one."""
+
+    keyspace: str
+    key: bytes
+    size: int
+
+    def ByteSize(self) -> int:
+        return self.size
 
 
 class _RequestIds:
@@ -149,7 +161,7 @@ class Cluster:
         self,
         attempt: Callable[[Node, float], Awaitable[T]],
         timeout: float,
-        request: ReadRequest | None = None,
+        request: ReadRequest | Placement | None = None,
         deadline: float | None = None,
     ) -> Awaitable[T]:
         """Sends a request that changes nothing. With `request`, it prefers the primaries of its key."""
@@ -256,7 +268,7 @@ class Cluster:
         timeout: float,
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
-        request: ReadRequest | WriteRequest | None = None,
+        request: ReadRequest | WriteRequest | Placement | None = None,
         explicit_deadline: float | None = None,
         *,
         is_urgent: bool = False,
@@ -301,7 +313,7 @@ class Cluster:
         deadline: float,
         attempt_timeout: float,
         outcome: Callable[[list[errors.Error]], errors.Error],
-        request: ReadRequest | WriteRequest | None = None,
+        request: ReadRequest | WriteRequest | Placement | None = None,
         *,
         is_urgent: bool = False,
         failover_needs: float = math.inf,

@@ -1,7 +1,7 @@
 """Keys, values and JSON as callers give them, and their conversion to bytes."""
 
 import json
-from collections.abc import Callable
+import re
 from typing import Any, TypeAlias
 
 from merganser import errors
@@ -15,6 +15,8 @@ type KeyParts = tuple[bytes, bytes]
 
 KEY_BYTES_MAX = 256
 VALUE_BYTES_MAX = 1 << 20
+
+_STRING_OR_CONSTANT = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|Infinity|NaN')
 
 
 def to_bytes(field: str, data: Data) -> bytes:
@@ -57,18 +59,43 @@ def value_bytes(field: str, data: Data) -> bytes:
     return value
 
 
-def to_json(value: object) -> str:
+def to_json(value: object, *, allow_infinity: bool = False) -> bytes:
+    """With `allow_infinity`, an infinity is written as a number that parses to it."""
     try:
-        return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        text = json.dumps(value, ensure_ascii=False, allow_nan=allow_infinity, separators=(",", ":"))
+        if allow_infinity:
+            text = _STRING_OR_CONSTANT.sub(_without_constant, text)
     except (TypeError, ValueError, RecursionError) as error:
         raise invalid("value", f"it cannot be written as JSON: {error}") from None
+    # UTF-8 has no encoding for half a surrogate pair. Python's escape for it is the same as JSON's.
+    return text.encode(errors="backslashreplace")
 
 
-def from_json(data: bytes, parse_float: Callable[[str], float] | None = None) -> Any:
+def _without_constant(token: re.Match[str]) -> str:
+    if token[0] == "NaN":
+        raise ValueError("it contains NaN")
+    return "1e999" if token[0] == "Infinity" else token[0]
+
+
+def from_json(data: bytes, **hooks: Any) -> Any:
+    """`hooks` are those of `json.loads`."""
     try:
-        return json.loads(data, parse_float=parse_float)
+        try:
+            return json.loads(data, **hooks)
+        except json.JSONDecodeError:
+            raise
+        except ValueError:
+            return json.loads(data, parse_int=_integer, **hooks)
     except (ValueError, RecursionError) as error:
         raise unexpected_value(f"the value is not JSON: {error}") from None
+
+
+def _integer(text: str) -> int | float:
+    """An integer with more digits than `sys.get_int_max_str_digits()` becomes an infinity, as 1e400 does."""
+    try:
+        return int(text)
+    except ValueError:
+        return float(text)
 
 
 def unexpected_value(reason: str) -> errors.InvalidValue:

@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias, TypedDict
 from google.protobuf.message import Message
 
 from merganser import errors
-from merganser._cluster import Cluster
+from merganser._cluster import Cluster, Placement
 from merganser._data import Data, KeyParts, opaque_bytes, to_bytes, to_json, value_bytes
 from merganser._decode import TOO_OLD, check_resolved, invalid, protocol_error
 from merganser._node import Node, ReadRequest, WriteRequest
@@ -17,7 +17,7 @@ from merganser._pipeline import Fields
 from merganser._retry import is_plugin_timeout, write_outcome
 from merganser._session import Session
 from merganser._settings import Duration, check_names, milliseconds, timeout_seconds
-from merganser._transport import Method
+from merganser._transport import REWRITE, Method
 from merganser.v1 import kv_pb2 as kv
 
 Quorum: TypeAlias = Literal["one", "quorum", "all", "local_one", "local_quorum", "each_quorum"] | int
@@ -311,6 +311,23 @@ class Scope:
         else:
             request.request_id = opaque_bytes("request_id", write)
         return _OUTCOMES.get((await self.read(_GET_OUTCOME, request)).effect, "unknown")
+
+    async def rewrite(self, key: KeyParts, sources: Sequence[tuple[bytes, bytes]], edited: bytes) -> bytes:
+        """Has a node apply an edit to stored texts, each paired with its encoding. That changes nothing."""
+        request = kv.RewriteRequest(keyspace=self.name, edited=edited)
+        for stored, encoded in sources:
+            request.sources.add(stored=stored, encoded=encoded)
+        # `ByteSize` would serialize the request.
+        size = len(edited) + sum(len(stored) + len(encoded) for stored, encoded in sources)
+        reply = await self.cluster.read(
+            lambda node, limit: node.transport.call(REWRITE, request, limit),
+            self.timeout,
+            Placement(self.name, key[0], size),
+            self.deadline(),
+        )
+        if not (value := reply.value):
+            raise protocol_error("the reply to `Rewrite` has no value")
+        return value
 
     async def write(
         self,

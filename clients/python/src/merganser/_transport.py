@@ -14,7 +14,7 @@ import grpc
 from google.protobuf.message import Message
 
 from merganser import errors
-from merganser._decode import FailedCall, from_call
+from merganser._decode import TOO_OLD, FailedCall, from_call
 from merganser._pipeline import Fields, Pipeline
 from merganser._settings import Settings
 from merganser._wait import has_left, may_leave, on_leave
@@ -45,6 +45,7 @@ class Method[Reply: Message]:
 
 
 NOW = Method("Kv/Now", kv.NowRequest, kv.NowReply)
+REWRITE = Method("Kv/Rewrite", kv.RewriteRequest, kv.RewriteReply)
 
 
 @dataclass(frozen=True)
@@ -99,6 +100,9 @@ class Transport:
                 on_leave(call.cancel)
             reply: Reply = call if self._blocking else await call
         except grpc.RpcError as error:
+            if method is REWRITE and error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                # During an upgrade, another node may have the method.
+                raise errors.Unavailable(f"{self.address}: {TOO_OLD}", sent=False) from None
             raise self._failure(error, channel.grpc) from None
         except asyncio.CancelledError:
             self._check_not_left()

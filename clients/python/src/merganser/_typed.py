@@ -1,14 +1,14 @@
 """Typed views of single keys, for the built-in counter, set, map and JSON plugins."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from merganser._data import Key, from_json, key_parts, to_json, unexpected_value
+from merganser._data import Data, Key, from_json, key_parts, to_json, unexpected_value
 from merganser._decode import invalid, protocol_error
+from merganser._draft import Draft, parse_document
 from merganser._entry import Entry
 from merganser._modes import Handle, Mode, operation
-from merganser._numbers import Numbers
 from merganser._observed import latest
 from merganser._scope import Scope
 from merganser._settings import Duration
@@ -24,7 +24,7 @@ class _View(Handle[Mode]):
         # The client remembers these too, but only for its most recent keys.
         self._dots: list[Dot] = []
 
-    async def _apply(self, op: str, request_id: bytes | None) -> WriteReply:
+    async def _apply(self, op: Data, request_id: bytes | None) -> WriteReply:
         request = self._scope.apply_request(self._key, op, observed=self._dots, request_id=request_id)
         return await self._scope.write(request, self._observe)
 
@@ -136,7 +136,7 @@ class Document(_View[Mode]):
         """Returns the document, or None for a missing key. Raises `Unresolved` if it has siblings."""
         reply = await self._scope.get(self._scope.get_request(self._key))
         value = Entry(self._scope, self._key, reply).value
-        return None if value is None else _document(value)
+        return None if value is None else parse_document(value)
 
     @operation
     async def update(
@@ -152,8 +152,8 @@ class Document(_View[Mode]):
 
         To replace the document with one of its parts, return a copy. The part itself is taken for a mistake.
 
-        Numbers that `change` does not touch keep all their digits. See `Keyspace.update` for `if_unchanged`
-        and `ttl`, and for how often `change` is called.
+        What `change` does not touch keeps its bytes. See `Keyspace.update` for `if_unchanged` and `ttl`, and
+        for how often `change` is called.
 
         Siblings that the plugin could not merge are passed to `on_conflict`. Its result is stored, and then
         edited. Without it, they raise `Unresolved`. If the edit is merged with concurrent writes, `on_merge`
@@ -161,28 +161,27 @@ class Document(_View[Mode]):
         """
         document: dict[str, Any] = {}
 
-        async def edit(entry: Entry[Any]) -> str:
+        async def edit(entry: Entry[Any]) -> bytes:
             nonlocal document
-            numbers, value = Numbers(), entry.value
-            given = {} if value is None else _document(value, numbers.parse)
-            former_parts = _parts_of(given)
+            value = entry.value
+            draft = Draft(self._scope, self._key, [b"{}" if value is None else value])
+            given = draft.documents[0]
             document = await call_change(self._scope, change, given)
             # `lambda board: board["todo"].pop()` would otherwise replace the board with one card.
-            if document is not given and id(document) in former_parts | _parts_of(given):
+            if document is not given and draft.has_part(document):
                 raise invalid(
                     "change", "it returned a part of the document; return all of it, or a copy of the part"
                 )
-            return _text_of("change", document, numbers)
+            return await draft.text_of("change", document)
 
-        async def resolve(choose: Change[list[dict[str, Any]], dict[str, Any]], entry: Entry[Any]) -> str:
-            numbers = Numbers()
-            siblings = [_document(value, numbers.parse) for value in entry.values]
-            resolved: dict[str, Any] = await call_change(self._scope, choose, siblings)
-            return _text_of("on_conflict", resolved, numbers)
+        async def resolve(choose: Change[list[dict[str, Any]], dict[str, Any]], entry: Entry[Any]) -> bytes:
+            draft = Draft(self._scope, self._key, entry.values)
+            resolved: dict[str, Any] = await call_change(self._scope, choose, draft.documents)
+            return await draft.text_of("on_conflict", resolved)
 
         def on_result(entry: Entry[Any]) -> None:
             nonlocal document
-            document = _document(entry.value or b"{}")
+            document = parse_document(entry.value or b"{}")
 
         written = await update(
             self._scope,
@@ -204,28 +203,3 @@ def _addition(amount: int) -> str:
     if not isinstance(amount, int) or not -(1 << 63) <= amount < 1 << 63:
         raise invalid("amount", "it must be a whole number of 64 bits")
     return f"{amount:+d}"
-
-
-def _parts_of(document: object) -> dict[int, object]:
-    """Returns a document and all dictionaries and lists in it, by their `id`."""
-    parts: dict[int, object] = {}
-    unvisited = [document]
-    while unvisited:
-        part = unvisited.pop()
-        if isinstance(part, dict | list) and id(part) not in parts:
-            parts[id(part)] = part
-            unvisited.extend(part.values() if isinstance(part, dict) else part)
-    return parts
-
-
-def _text_of(function: str, document: object, numbers: Numbers) -> str:
-    if not isinstance(document, dict):
-        raise invalid(function, f"it must return the new document, not {type(document).__name__}")
-    return numbers.to_json(document)
-
-
-def _document(value: bytes, parse_float: Callable[[str], float] | None = None) -> dict[str, Any]:
-    document = from_json(value, parse_float)
-    if not isinstance(document, dict):
-        raise unexpected_value("the value is not a JSON object")
-    return document

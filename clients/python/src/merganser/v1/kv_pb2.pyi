@@ -361,6 +361,33 @@ class PatchRequest(_message.Message):
     session: Session
     def __init__(self, keyspace: _Optional[str] = ..., key: _Optional[bytes] = ..., sort_key: _Optional[bytes] = ..., patch: _Optional[bytes] = ..., format: _Optional[_Union[PatchRequest.Format, str]] = ..., context: _Optional[bytes] = ..., base: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., if_unchanged_since: _Optional[bytes] = ..., write: _Optional[_Union[Quorum, _Mapping]] = ..., request_id: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[_Union[Moment, _Mapping]] = ..., retry_of_ms_ago: _Optional[int] = ..., may_be_retry: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ...) -> None: ...
 
+class RewriteRequest(_message.Message):
+    __slots__ = ("keyspace", "sources", "edited", "omitted_fields", "omitted_objects")
+    class Source(_message.Message):
+        __slots__ = ("stored", "encoded")
+        STORED_FIELD_NUMBER: _ClassVar[int]
+        ENCODED_FIELD_NUMBER: _ClassVar[int]
+        stored: bytes
+        encoded: bytes
+        def __init__(self, stored: _Optional[bytes] = ..., encoded: _Optional[bytes] = ...) -> None: ...
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    SOURCES_FIELD_NUMBER: _ClassVar[int]
+    EDITED_FIELD_NUMBER: _ClassVar[int]
+    OMITTED_FIELDS_FIELD_NUMBER: _ClassVar[int]
+    OMITTED_OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    sources: _containers.RepeatedCompositeFieldContainer[RewriteRequest.Source]
+    edited: bytes
+    omitted_fields: _containers.RepeatedScalarFieldContainer[str]
+    omitted_objects: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, keyspace: _Optional[str] = ..., sources: _Optional[_Iterable[_Union[RewriteRequest.Source, _Mapping]]] = ..., edited: _Optional[bytes] = ..., omitted_fields: _Optional[_Iterable[str]] = ..., omitted_objects: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class RewriteReply(_message.Message):
+    __slots__ = ("value",)
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    value: bytes
+    def __init__(self, value: _Optional[bytes] = ...) -> None: ...
+
 class DeleteRequest(_message.Message):
     __slots__ = ("keyspace", "key", "context", "blind", "write", "request_id", "timeout_ms", "until", "retry_of_ms_ago", "if_unchanged_since", "sort_key", "may_be_retry")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]

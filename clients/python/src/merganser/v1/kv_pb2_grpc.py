@@ -59,6 +59,11 @@ class KvStub:
                 request_serializer=merganser_dot_v1_dot_kv__pb2.PatchRequest.SerializeToString,
                 response_deserializer=merganser_dot_v1_dot_kv__pb2.WriteReply.FromString,
                 _registered_method=True)
+        self.Rewrite = channel.unary_unary(
+                '/merganser.v1.Kv/Rewrite',
+                request_serializer=merganser_dot_v1_dot_kv__pb2.RewriteRequest.SerializeToString,
+                response_deserializer=merganser_dot_v1_dot_kv__pb2.RewriteReply.FromString,
+                _registered_method=True)
         self.Delete = channel.unary_unary(
                 '/merganser.v1.Kv/Delete',
                 request_serializer=merganser_dot_v1_dot_kv__pb2.DeleteRequest.SerializeToString,
@@ -146,6 +151,13 @@ class KvServicer:
 
     def Patch(self, request, context):
         """Edits a JSON document in a keyspace that merges at write.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Rewrite(self, request, context):
+        """Applies a client's edit to the text of a JSON document, and returns the text to put. It reads and stores nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -255,6 +267,11 @@ def add_KvServicer_to_server(servicer, server):
                     servicer.Patch,
                     request_deserializer=merganser_dot_v1_dot_kv__pb2.PatchRequest.FromString,
                     response_serializer=merganser_dot_v1_dot_kv__pb2.WriteReply.SerializeToString,
+            ),
+            'Rewrite': grpc.unary_unary_rpc_method_handler(
+                    servicer.Rewrite,
+                    request_deserializer=merganser_dot_v1_dot_kv__pb2.RewriteRequest.FromString,
+                    response_serializer=merganser_dot_v1_dot_kv__pb2.RewriteReply.SerializeToString,
             ),
             'Delete': grpc.unary_unary_rpc_method_handler(
                     servicer.Delete,
@@ -442,6 +459,33 @@ class Kv:
             '/merganser.v1.Kv/Patch',
             merganser_dot_v1_dot_kv__pb2.PatchRequest.SerializeToString,
             merganser_dot_v1_dot_kv__pb2.WriteReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Rewrite(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/merganser.v1.Kv/Rewrite',
+            merganser_dot_v1_dot_kv__pb2.RewriteRequest.SerializeToString,
+            merganser_dot_v1_dot_kv__pb2.RewriteReply.FromString,
             options,
             channel_credentials,
             insecure,

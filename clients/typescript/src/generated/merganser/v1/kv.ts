@@ -237,6 +237,23 @@ export enum PatchRequest_Format {
   UNRECOGNIZED = -1,
 }
 
+export interface RewriteRequest {
+  keyspace: string;
+  sources: RewriteRequest_Source[];
+  edited: Buffer;
+  omittedFields: string[];
+  omittedObjects: string[];
+}
+
+export interface RewriteRequest_Source {
+  stored: Buffer;
+  encoded: Buffer;
+}
+
+export interface RewriteReply {
+  value: Buffer;
+}
+
 export interface DeleteRequest {
   keyspace: string;
   key: Buffer;
@@ -2926,6 +2943,231 @@ export const PatchRequest: MessageFns<PatchRequest> = {
     message.session = (object.session !== undefined && object.session !== null)
       ? Session.fromPartial(object.session)
       : undefined;
+    return message;
+  },
+};
+
+function createBaseRewriteRequest(): RewriteRequest {
+  return { keyspace: "", sources: [], edited: Buffer.alloc(0), omittedFields: [], omittedObjects: [] };
+}
+
+export const RewriteRequest: MessageFns<RewriteRequest> = {
+  encode(message: RewriteRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspace !== "") {
+      writer.uint32(10).string(message.keyspace);
+    }
+    for (const v of message.sources) {
+      RewriteRequest_Source.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.edited.length !== 0) {
+      writer.uint32(26).bytes(message.edited);
+    }
+    for (const v of message.omittedFields) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.omittedObjects) {
+      writer.uint32(42).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RewriteRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRewriteRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.sources.push(RewriteRequest_Source.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.edited = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.omittedFields.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.omittedObjects.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RewriteRequest>): RewriteRequest {
+    return RewriteRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RewriteRequest>): RewriteRequest {
+    const message = createBaseRewriteRequest();
+    message.keyspace = object.keyspace ?? "";
+    message.sources = object.sources?.map((e) => RewriteRequest_Source.fromPartial(e)) || [];
+    message.edited = object.edited ?? Buffer.alloc(0);
+    message.omittedFields = object.omittedFields?.map((e) => e) || [];
+    message.omittedObjects = object.omittedObjects?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRewriteRequest_Source(): RewriteRequest_Source {
+  return { stored: Buffer.alloc(0), encoded: Buffer.alloc(0) };
+}
+
+export const RewriteRequest_Source: MessageFns<RewriteRequest_Source> = {
+  encode(message: RewriteRequest_Source, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.stored.length !== 0) {
+      writer.uint32(10).bytes(message.stored);
+    }
+    if (message.encoded.length !== 0) {
+      writer.uint32(18).bytes(message.encoded);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RewriteRequest_Source {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRewriteRequest_Source();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.stored = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.encoded = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RewriteRequest_Source>): RewriteRequest_Source {
+    return RewriteRequest_Source.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RewriteRequest_Source>): RewriteRequest_Source {
+    const message = createBaseRewriteRequest_Source();
+    message.stored = object.stored ?? Buffer.alloc(0);
+    message.encoded = object.encoded ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseRewriteReply(): RewriteReply {
+  return { value: Buffer.alloc(0) };
+}
+
+export const RewriteReply: MessageFns<RewriteReply> = {
+  encode(message: RewriteReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.value.length !== 0) {
+      writer.uint32(10).bytes(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RewriteReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRewriteReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.value = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RewriteReply>): RewriteReply {
+    return RewriteReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RewriteReply>): RewriteReply {
+    const message = createBaseRewriteReply();
+    message.value = object.value ?? Buffer.alloc(0);
     return message;
   },
 };
@@ -8519,6 +8761,15 @@ export const KvService = {
     responseSerialize: (value: WriteReply): Buffer => Buffer.from(WriteReply.encode(value).finish()),
     responseDeserialize: (value: Buffer): WriteReply => WriteReply.decode(value),
   },
+  rewrite: {
+    path: "/merganser.v1.Kv/Rewrite" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RewriteRequest): Buffer => Buffer.from(RewriteRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RewriteRequest => RewriteRequest.decode(value),
+    responseSerialize: (value: RewriteReply): Buffer => Buffer.from(RewriteReply.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RewriteReply => RewriteReply.decode(value),
+  },
   delete: {
     path: "/merganser.v1.Kv/Delete" as const,
     requestStream: false as const,
@@ -8617,6 +8868,7 @@ export interface KvServer extends UntypedServiceImplementation {
   getStream: handleServerStreamingCall<GetRequest, GetFrame>;
   put: handleUnaryCall<PutRequest, WriteReply>;
   patch: handleUnaryCall<PatchRequest, WriteReply>;
+  rewrite: handleUnaryCall<RewriteRequest, RewriteReply>;
   delete: handleUnaryCall<DeleteRequest, WriteReply>;
   apply: handleUnaryCall<ApplyRequest, WriteReply>;
   query: handleUnaryCall<QueryRequest, QueryReply>;
@@ -8679,6 +8931,21 @@ export interface KvClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: WriteReply) => void,
+  ): ClientUnaryCall;
+  rewrite(
+    request: RewriteRequest,
+    callback: (error: ServiceError | null, response: RewriteReply) => void,
+  ): ClientUnaryCall;
+  rewrite(
+    request: RewriteRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: RewriteReply) => void,
+  ): ClientUnaryCall;
+  rewrite(
+    request: RewriteRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: RewriteReply) => void,
   ): ClientUnaryCall;
   delete(request: DeleteRequest, callback: (error: ServiceError | null, response: WriteReply) => void): ClientUnaryCall;
   delete(
