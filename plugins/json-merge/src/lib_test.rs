@@ -461,18 +461,41 @@ fn seats_need_no_repeat() {
 }
 
 #[test]
-fn a_removed_object_in_another_seat_is_reported() {
+fn a_removed_element_in_another_seat_is_reported() {
+    check("", "[null,'ada'] | ['ada','x'] | [null,'x'] | ['ada','x'] | ! =/1");
     check("", "[null,{'id':1}] | [{'id':1},'x'] | [null,'x'] | [{'id':1},'x'] | ! =/1");
 }
 
 #[test]
-fn a_short_shift_may_be_a_change_of_slots() {
+fn a_shift_may_be_a_change_of_slots() {
     check(
         "",
         "['a','b','c'] | ['b','c','d'] | ['a','x','c'] | ['x','c','d'] | !
          ['a','b','c'] | ['b','a','c'] | ['a','x','c'] | ['x','a','c'] | !
-         ['a','b','c','d','e'] | ['b','c','d','e','f'] | ['a','b','x','d','e'] | ['b','x','d','e','f'] |",
+         ['a','b','c','d','e'] | ['b','c','d','e','f'] | ['a','b','x','d','e'] | ['b','x','d','e','f'] | !
+         ['a','b','c','d','e'] | ['b','c','d','e','a'] | ['a','b','x','d','e'] | ['b','x','d','e','a'] | !
+         ['a','b','c','d','e'] | ['b','c','d','e','f'] | ['a','b','d','c','e'] | ['b','d','c','e','f'] | !",
     );
+    check("'':'sequence'", "['a','b','c'] | ['b','c','d'] | ['a','x','c'] | ['x','c','d'] |");
+}
+
+#[test]
+fn seats_need_no_free_one() {
+    let rows = |rows: &str| {
+        "ABCDEF".chars().fold(rows.to_owned(), |rows, it| rows.replace(it, &format!("{{'id':'{it}'}}")))
+    };
+    check(
+        "",
+        &rows(
+            "[A,B,C] | [A,D,C] | [A,E,C] | [A,D,E,C] | ! =
+             [A,B,C,D] | [C,B,A,D] | [A,E,C,D] | [C,E,A,D] | =
+             [A,B,C,D] | [B,C,D,A] | [A,B,E,D] | [B,E,D,A] | !
+             [A,B,C] | [D,B,C] | [A,E,C] | [D,E,C] |",
+        ),
+    );
+    for rule in ["'':'sequence'", "'':'by-key:id'"] {
+        check(rule, &rows("[A,B,C] | [B,C,D] | [A,C,E] | [C,D,E] |"));
+    }
 }
 
 #[test]

@@ -269,20 +269,33 @@ fn rows_are_exact_or_reported() {
     assert!(check("rows", false, |item| json!([word(item % 2), word(item / 2 % 2), word(item / 4)])) < 9);
 }
 
-/// Without repeats, and with at most one free seat. Each side gives seats to newcomers or frees one.
+/// Without repeats, and with at most one free seat. A side gives a seat to a newcomer, frees one, swaps two, or
+/// turns the table.
 #[test]
 fn seats_are_exact_or_reported() {
     let mut choices = Choices::new(&[]);
     let guest =
         |item: Item| if item == 0 { Json::Null } else { json!({ "id": item, format!("n{item}"): 1 }) };
     for _ in 0..cases() {
-        let mut old: Vec<_> = (1..2 + choices.below(5)).collect();
-        old.insert(choices.below(old.len() as u64 + 1) as usize, 0);
+        let mut old: Vec<_> = (1..2 + choices.below(7)).collect();
+        let has_free_seat = choices.below(2) == 0;
+        if has_free_seat {
+            old.insert(choices.below(old.len() as u64 + 1) as usize, 0);
+        }
         let mut sides = [old.clone(), old.clone()];
         for step in 0..2 + choices.below(4) {
             let side = &mut sides[step as usize % 2];
-            let item = if side.contains(&0) || choices.below(2) == 0 { 10 + step } else { 0 };
-            side[choices.below(old.len() as u64) as usize] = item;
+            let [at, other] = [(); 2].map(|()| choices.below(old.len() as u64) as usize);
+            match choices.below(6) {
+                0 => side.swap(at, other),
+                1 => side.rotate_left(at),
+                2 | 3 if has_free_seat && !side.contains(&0) => side[at] = 0,
+                _ => side[at] = 10 + step,
+            }
+        }
+        // If both sides only reordered the seats, these are the versions of a list with drags.
+        if sides.iter().flatten().all(|item| old.contains(item)) {
+            continue;
         }
         let actions = sides.each_ref().map(|side| Actions::by_slot(&old, side));
         for json in [guest, word] {

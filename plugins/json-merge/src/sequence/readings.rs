@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::slice;
 
 use super::diff::{self, Pairs};
 use super::elements::{Element, Elements, Outcome, identities};
@@ -86,7 +87,7 @@ impl Readings {
                 Content::Graph(edges) => {
                     let mut rests = BTreeMap::from([(0, rest)]);
                     for edge in edges {
-                        edits.note_steps(edge, old, new);
+                        edits.note_steps(edge, old, new, elements);
                         let rest = edge.consume(rests[&edge.nodes[0]], old, new)?;
                         if rests.insert(edge.nodes[1], rest).is_some_and(|other| other.len() != rest.len()) {
                             return None;
@@ -268,9 +269,23 @@ impl Edits {
         self.note(&new[prefix..new.len() - suffix], Edits::INSERTED, is_shared);
     }
 
-    fn note_steps(&mut self, edge: &Edge, old: &[Element<'_>], new: [&[Element<'_>]; 2]) {
-        if edge.count(Fate::Removed) > 0 {
-            self.note(&old[edge.from..=edge.from], Edits::REMOVED, edge.count(Fate::Kept) == 0);
+    fn note_steps(
+        &mut self,
+        edge: &Edge,
+        old: &[Element<'_>],
+        new: [&[Element<'_>]; 2],
+        elements: &Elements<'_>,
+    ) {
+        // A unique element is followed, so it also moves if one replacement takes it away and another brings it.
+        let is_followed = |element: &&Element<'_>| elements.is_unique(element.identity);
+        for (side, step) in edge.steps.iter().enumerate().filter(|(_, step)| step.fate != Fate::Kept) {
+            let old = &old[edge.from];
+            if step.fate == Fate::Removed || is_followed(&old) {
+                self.note(slice::from_ref(old), Edits::REMOVED, edge.count(Fate::Kept) == 0);
+            }
+            if let Some(version) = edge.version(side, new).filter(is_followed) {
+                self.note(slice::from_ref(version), Edits::INSERTED, edge.shares_fate(new));
+            }
         }
         for run in edge.runs(new) {
             // Unless all or none of a run is shared, each of its elements may be either.

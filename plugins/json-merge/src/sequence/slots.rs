@@ -14,8 +14,8 @@ use crate::rows::{Aligned, EARLIER, LATER, Mark, Order, Row, Versions};
 pub(super) struct Slots<'a, 'b> {
     elements: &'b Elements<'a>,
     result: Vec<Outcome>,
-    /// The identities that the base has.
-    old: BTreeSet<u32>,
+    /// For each token, whether it is an identity in the base.
+    is_old: Vec<bool>,
 }
 
 /// Returns for each slot the base's element and those of the sides.
@@ -30,50 +30,51 @@ fn is_contested([old, one, other]: [&Element<'_>; 3]) -> bool {
 }
 
 impl<'a, 'b> Slots<'a, 'b> {
-    /// Returns `None` if a side changed the length, or if the array has labels and nothing like a free slot.
+    /// Returns `None` if a side changed the length.
     pub(super) fn of(elements: &'b Elements<'a>) -> Option<Slots<'a, 'b>> {
-        let is_list = elements.sides.iter().any(|side| side.len() != elements.base.len())
-            || (!elements.has_repeats
-                && elements.all().any(Element::is_identified)
-                && !elements.all().any(Element::is_plain));
-        let result = slots(elements).filter_map(|slot| Outcome::of(slot.map(Some)));
-        let old = identities(&elements.base).map(|identity| identity.0);
-        (!is_list).then(|| Slots { elements, result: result.collect(), old: old.collect() })
+        elements.sides.iter().all(|side| side.len() == elements.base.len()).then(|| {
+            let mut is_old = vec![false; elements.tokens()];
+            identities(&elements.base).for_each(|identity| is_old[identity.0 as usize] = true);
+            let result = slots(elements).filter_map(|slot| Outcome::of(slot.map(Some))).collect();
+            Slots { elements, result, is_old }
+        })
     }
 
     /// Keeps the slots where that is safe, and otherwise aligns the array as a sequence.
     pub(super) fn align(&self, has_transfers: bool, work: &mut Work) -> Result<Aligned<'a>, TooMuchWork> {
         let (elements, clashes, doubled) = (self.elements, self.clashes(), self.doubled());
+        // Objects with labels are more often a list than seats, unless something looks like a free one.
+        let is_list = !elements.has_repeats
+            && elements.all().any(Element::is_identified)
+            && !elements.all().any(Element::is_plain);
         // Merging the slots must neither mix two objects nor copy one.
         let can_keep = !has_transfers
+            && !is_list
             && !clashes.iter().flatten().any(|element| element.value.is_container())
             && !doubled.iter().any(|element| element.has_id);
         if can_keep && clashes.is_empty() {
             // In an array that may be a set, a value that both sides added would appear once.
             let may_be_one = !elements.has_repeats && !doubled.is_empty();
-            let is_certain = !may_be_one
-                && !self.revives()
-                && Readings::find(elements, work).all_give(&self.result, elements);
+            let is_certain = !may_be_one && Readings::find(elements, work).all_give(&self.result, elements);
             return Ok(self.aligned(!is_certain));
         }
         let sequence = Sequence::of(elements, work)?;
         let (mut aligned, result) = sequence.aligned(work);
         if result != self.result {
-            let detours = [EARLIER, LATER].map(|side| {
+            let are_as_short = [EARLIER, LATER].into_iter().all(|side| {
                 let changed = slots(elements).filter(|slot| slot[0].identity != slot[1 + side].identity);
-                changed.count().saturating_sub(sequence.edits(side))
+                changed.count() <= sequence.edits(side)
             });
-            let are_as_short = detours == [0; 2];
-            // Whoever brings in a value may move two others to make room. Only a longer shift shows a list.
-            let are_plausible = [EARLIER, LATER]
-                .into_iter()
-                .all(|side| detours[side] <= 2 * (elements.base.len() - elements.followed(side).len()));
             let values = |result: &[Outcome]| result.iter().map(|it| it.identity.0).collect::<BTreeSet<_>>();
             // If the array is a list after all, a clash must not cost it a value or bring one back.
             if can_keep && are_as_short && values(&result) == values(&self.result) {
                 return Ok(self.aligned(true));
             }
-            aligned.is_guessed |= elements.has_repeats || are_plausible || clashes.is_empty();
+            // Drags in a list are too common to report, although a rota that turned has the same versions.
+            let are_drags = !are_as_short
+                && !clashes.is_empty()
+                && [EARLIER, LATER].iter().all(|&side| elements.followed(side).len() == elements.base.len());
+            aligned.is_guessed |= !are_drags;
         }
         Ok(aligned)
     }
@@ -87,7 +88,7 @@ impl<'a, 'b> Slots<'a, 'b> {
     }
 
     fn mark(&self, [old, one, other]: [&Element<'_>; 3]) -> Mark {
-        let is_newcomer = |it: &Element<'_>| it.is_identified() && !self.old.contains(&it.identity.0);
+        let is_newcomer = |it: &Element<'_>| it.is_identified() && !self.is_old[it.identity.0 as usize];
         if !is_contested([old, one, other]) {
             Mark::None
         } else if old.is_plain() && is_newcomer(one) && is_newcomer(other) && one.identity != other.identity {
@@ -106,20 +107,6 @@ impl<'a, 'b> Slots<'a, 'b> {
             !is_one_object && is_contested(slot) && self.mark(slot) != Mark::Rivals
         });
         clashes.collect()
-    }
-
-    /// Returns whether the result has an object that one side removed, because the other moved it to another slot.
-    fn revives(&self) -> bool {
-        let kept =
-            self.elements.sides.each_ref().map(|side| BTreeSet::from_iter(identities(side).map(|it| it.0)));
-        slots(self.elements).any(|[old, one, other]| {
-            [(one, LATER), (other, EARLIER)].into_iter().any(|(new, other_side)| {
-                new.is_identified()
-                    && new.identity != old.identity
-                    && self.old.contains(&new.identity.0)
-                    && !kept[other_side].contains(&new.identity.0)
-            })
-        })
     }
 
     /// Returns the elements that the result has twice, although no version does.
