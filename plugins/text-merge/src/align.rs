@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use crate::outline;
 use crate::text::Line;
 
 /// The longest reading that is searched for, which bounds the cost for each line.
@@ -21,6 +22,8 @@ pub(crate) struct Difference {
     pub(crate) new: Range<usize>,
     /// Those that occur once in each text, and so have moved from or to here, by a number that the base decides.
     pub(crate) moved: Vec<usize>,
+    /// If these lines begin with a block, where the earliest reading begins in the base.
+    pub(crate) block: Option<usize>,
 }
 
 pub(crate) fn differences(base: &[Line<'_>], sibling: &[Line<'_>]) -> Vec<Difference> {
@@ -56,9 +59,34 @@ pub(crate) fn differences(base: &[Line<'_>], sibling: &[Line<'_>]) -> Vec<Differ
             old: before.start + from.start..before.start + from.end,
             new: after.start + to.start..after.start + to.end,
             moved: old[from].iter().chain(&new[to]).copied().filter(|&line| is_unique(line)).collect(),
+            block: None,
         }));
     }
+    differences.iter_mut().for_each(|difference| difference.begin_at_block([base, sibling]));
     differences
+}
+
+impl Difference {
+    /// Takes the reading that begins with a block, if there is one. The earlier ones give the same text, but cut
+    /// into the paragraph above, of which a block is no part.
+    fn begin_at_block(&mut self, [base, sibling]: [&[Line<'_>]; 2]) {
+        let (old, new) = (&base[self.old.clone()], &sibling[self.new.clone()]);
+        let equal = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+        let longer = if old.len() > new.len() { old } else { new };
+        let kept = longer.iter().take(equal + 1).position(Line::is_blank).map_or(0, |blank| {
+            equal.min(blank + longer[blank..].iter().take_while(|line| line.is_blank()).count())
+        });
+        let firsts = [(base, &self.old), (sibling, &self.new)].map(|(text, range)| {
+            let first = (range.start + kept..range.end).find(|&at| !text[at].is_blank())?;
+            // Of two blocks that begin alike, either may be the new or the removed one.
+            Some(outline::begins_block(text, first) && !old[..kept].contains(&text[first]))
+        });
+        if firsts.contains(&Some(true)) && !firsts.contains(&Some(false)) {
+            self.block = Some(self.old.start);
+            self.old.start += kept;
+            self.new.start += kept;
+        }
+    }
 }
 
 /// Returns the ranges before, between and after the pairs in two lists of these lengths, unless both are empty.

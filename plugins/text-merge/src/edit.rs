@@ -16,27 +16,41 @@ pub(crate) struct Edit<'a> {
     pub(crate) side: usize,
     /// The lines that have moved from or to here.
     pub(crate) moved: Vec<usize>,
+    /// If the edit begins with a block, where its earliest reading begins in the base.
+    block: Option<usize>,
 }
 
 /// Returns the edits of both siblings, sorted by their place in the base. Those of one side never touch.
 pub(crate) fn edits<'a>([base, siblings @ ..]: &'a [Text<'a>; 3]) -> Vec<Edit<'a>> {
     let mut edits = Vec::new();
     for (side, sibling) in siblings.iter().enumerate() {
-        for Difference { old, new, moved } in differences(&base.lines, &sibling.lines) {
+        for Difference { old, new, moved, block } in differences(&base.lines, &sibling.lines) {
             let (replaced, new) = (&base.lines[old.clone()], &sibling.lines[new]);
-            edits.push(Edit { old, replaced, new, side, moved });
+            edits.push(Edit { old, replaced, new, side, moved, block });
         }
     }
-    edits.sort_by_key(|edit| (edit.old.start, edit.old.end));
+    edits.sort_by_key(|edit| (edit.old.start, edit.old.end, edit.block.is_some()));
     edits
 }
 
 impl<'a> Edit<'a> {
     /// Returns whether this edit cannot be applied independently of `next`, which does not sort before it.
     pub(crate) fn overlaps(&self, next: &Edit<'a>) -> bool {
-        // A new line may belong to either neighbor, and only the text's format would tell.
-        let touches = next.old.start == self.old.end;
-        next.old.start < self.old.end || touches && !(self.only_removes() && next.only_removes())
+        if next.old.start < self.old.end {
+            return true;
+        }
+        if next.block.is_none_or(|start| start > self.old.end) {
+            return self.touches(next);
+        }
+        // A block belongs to nothing above its blank line. But both sides may have added it, with other spacing.
+        let is_parted =
+            self.new.last().is_none_or(Line::is_blank) || next.new.first().is_some_and(Line::is_blank);
+        self.touches(next) && !is_parted || !openings(self.new).is_disjoint(&openings(next.new))
+    }
+
+    /// Returns whether a new line of one edit is next to the other, to which it may belong.
+    pub(crate) fn touches(&self, next: &Edit<'a>) -> bool {
+        next.old.start == self.old.end && !(self.only_removes() && next.only_removes())
     }
 
     pub(crate) fn only_removes(&self) -> bool {
@@ -85,4 +99,9 @@ fn is_among(lines: &[Line<'_>], all: &[Line<'_>]) -> bool {
 
 fn set<'a>(lines: &[Line<'a>]) -> BTreeSet<&'a [u8]> {
     lines.iter().map(|line| line.compared).collect()
+}
+
+/// Returns the first line of each paragraph.
+fn openings<'a>(lines: &[Line<'a>]) -> BTreeSet<&'a [u8]> {
+    lines.split(Line::is_blank).filter_map(|lines| Some(lines.first()?.compared)).collect()
 }

@@ -4,13 +4,17 @@
 //! remove lines. An edit among repeated lines spans all that it may concern. Edits that overlap are unresolved,
 //! unless the plugin configuration is `{"overlap":"latest"}`, which keeps the later sibling's lines, or
 //! `{"overlap":"both"}`, which keeps the earlier sibling's and then the later one's.
-//! The report names each overlap by its first line in the base, such as `line 7`.
+//!
+//! The text's outline refines that. An edit that begins with a block may touch another, and the merge reports that
+//! as a guess. It also reports a new line that ends up under another heading than its writer saw.
+//! The report names each place by its first line in the base, such as `line 7`.
 
 mod align;
 mod edit;
 #[cfg(test)]
 mod lib_test;
 mod merge;
+mod outline;
 #[cfg(test)]
 mod random_actions_test;
 mod text;

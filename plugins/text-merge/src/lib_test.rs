@@ -76,10 +76,88 @@ fn line_endings_and_the_byte_order_mark_conflict_with_no_edit() {
 fn assert_merges([old, one, other]: [&str; 3], expected: Option<(&str, bool)>) {
     for (earlier, later) in [(one, other), (other, one)] {
         let merged = merge("unresolved", base(old), earlier, later);
-        let coincided = !Report::take().unwrap().coincided.is_empty();
-        let answer = (!merged.starts_with("both sides")).then_some((&merged[..], coincided));
-        assert_eq!(answer, expected, "{old:?} {earlier:?} {later:?}");
+        let Report { discarded, coincided } = Report::take().unwrap();
+        let answer = (!merged.starts_with("both sides")).then_some((&merged[..], !coincided.is_empty()));
+        assert_eq!((answer, discarded), (expected, vec![]), "{old:?} {earlier:?} {later:?}");
     }
+}
+
+/// Asserts that a merge is reported as a guess at this line of the base.
+#[track_caller]
+fn assert_guesses([old, earlier, later, result]: [&str; 4], line: usize) {
+    assert_eq!(merge("unresolved", base(old), earlier, later), result);
+    assert_eq!(Report::take().unwrap().discarded, [format!("line {line}")], "{result:?}");
+}
+
+#[test]
+fn a_line_under_another_heading_is_reported() {
+    // In the base, `@` stands for the first text. One side puts the second there, and the other adds a line at `+`.
+    for (text, [old, new], added, line) in [
+        ("@\n\n- one\n+", ["## Unreleased", "## 1.1"], "- two\n", 4),
+        ("@\n### Fixed\n- one\n+", ["## Unreleased", "## 1.1"], "- two\n", 4),
+        ("## Unreleased\n@\n- one\n+", ["", "\n## 1.1\n"], "- two\n", 4),
+        ("## 1.1\nnew\n@old\n+", ["## 1.0\n", ""], "older\n", 5),
+        ("@\n=====\nIt is faster.\n+", ["Next", "1.1"], "It is smaller.\n", 4),
+        ("@\n* one\n+", ["Unreleased", "1.1"], "* two\n", 3),
+        ("@\nport=80\n+", ["[dev]", "[prod]"], "debug=on\n", 3),
+        ("- name: ada\n@  age: 7\n+", ["- name: ben\n", ""], "  admin: true\n", 4),
+        ("@\n  age: 7\n+", ["- name: ben", "- name: cy"], "  admin: true\n", 3),
+    ] {
+        let texts = [(old, ""), (new, ""), (old, added), (new, added)];
+        let [old, one, other, result] = texts.map(|(at, plus)| text.replace('@', at).replace('+', plus));
+        assert_guesses([&old, &one, &other, &result], line);
+        assert_guesses([&old, &other, &one, &result], line);
+    }
+    assert_guesses(["## Next\n\nold\n", "## 1.1\n\nold\n", "## Next\n\nnew\n", "## 1.1\n\nnew\n"], 3);
+}
+
+#[test]
+fn a_heading_concerns_only_the_new_lines_of_its_section() {
+    for [old, one, other, result] in [
+        ["# A\na\n# B\nb\n", "# C\na\n# B\nb\n", "# A\na\n# B\nb\nx\n", "# C\na\n# B\nb\nx\n"],
+        ["# A\na\nb\n", "# C\na\nb\n", "# A\na\n", "# C\na\n"],
+        // Nothing marks the first line as a heading. The second text is a plain list with the same edits.
+        ["Next\none\n", "1.1\none\n", "Next\none\ntwo\n", "1.1\none\ntwo\n"],
+        ["milk\none\n", "tea\none\n", "milk\none\ntwo\n", "tea\none\ntwo\n"],
+    ] {
+        assert_merges([old, one, other], Some((result, false)));
+    }
+}
+
+#[test]
+fn a_block_is_no_part_of_the_paragraph_above() {
+    let text = |end: &str, block: &str| format!("ada:\n  age: 7\n{end}\n{block}cy:\n  age: 9\n");
+    let (user, ben) = ("  admin: false\n", "ben:\n  admin: false\n\n");
+    for end in ["", "  admin: true\n", "  admin: false\n  team: red\n"] {
+        assert_merges([&text(user, ""), &text(end, ""), &text(user, ben)], Some((&text(end, ben), false)));
+    }
+    assert_merges([&text("", ben), &text(user, ben), &text("", "")], Some((&text(user, ""), false)));
+
+    // These lines stand under Ada, or may do so.
+    for block in ["  roles:\n    admin: true\n\n", "  admin: true\n\n"] {
+        assert_merges([&text("", ""), "\ncy:\n  age: 9\n", &text("", block)], None);
+    }
+}
+
+#[test]
+fn a_block_that_touches_another_edit_is_reported() {
+    let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| format!("{name}:\n  on: true\n"));
+    let guesses = |texts: [&[&str]; 4], line| {
+        assert_guesses(texts.map(|blocks| blocks.join("\n")).each_ref().map(String::as_str), line);
+    };
+    guesses([&[&a, &d], &[&a, &b, &d], &[&a, &c, &d], &[&a, &b, &c, &d]], 4);
+    guesses([&[&a], &[&a, &c], &[&a, &b], &[&a, &c, &b]], 3);
+    guesses([&[&a, &b, &d], &[&a, &d], &[&a, &b, &c, &d], &[&a, &c, &d]], 7);
+
+    // Both sides added one block.
+    let text = |middle: &str| format!("{a}\n{middle}\n{d}");
+    for other in [format!("\n{b}\n"), format!("{b}  port: 80\n\n"), format!("{c}\n{b}")] {
+        assert_merges([&text(""), &text(&format!("{b}\n")), &text(&other)], None);
+    }
+    // A block does not come between a new line and the block that it leads.
+    let (public, added) = (format!("{a}\n\n@public\n{d}"), text(&format!("\n{b}\n")));
+    assert!(merge("unresolved", base(text("")), &public, &added).starts_with("both sides"));
+    assert_guesses([&text(""), &added, &public, &format!("{a}\n\n{b}\n\n@public\n{d}")], 5);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::ops::Range;
 use merganser_plugin_sdk::Report;
 
 use crate::edit::{Edit, edits};
+use crate::outline;
 use crate::text::{Line, Text};
 
 /// What happens to edits that overlap.
@@ -25,6 +26,10 @@ pub(crate) fn lines<'a>(
     let base = &texts[0].lines;
     let edits = edits(texts);
     let (mut merged, mut copied) = (Vec::with_capacity(base.len()), 0);
+    // Where each group of edits begins in the result and in the base.
+    let mut starts = Vec::new();
+    // Places in the base. A guess counts as discarded too.
+    let mut discarded = BTreeSet::new();
     let mut rest = &edits[..];
     while let Some(first) = rest.first() {
         let group;
@@ -32,7 +37,12 @@ pub(crate) fn lines<'a>(
         let old = first.old.start..group.iter().fold(0, |end, edit| edit.old.end.max(end));
         merged.extend(&base[copied..old.start]);
         copied = old.end;
+        // A block stays although it touches another edit, but its writer might have put it elsewhere.
+        if rest.first().is_some_and(|next| group.iter().any(|edit| edit.touches(next))) {
+            discarded.insert(old.end);
+        }
         if let [only] = group {
+            starts.push((merged.len(), old.start));
             merged.extend(only.new);
             continue;
         }
@@ -42,7 +52,8 @@ pub(crate) fn lines<'a>(
         // Among repeated lines, edits span lines that both sides still have. The report leaves those out.
         let unchanged = shared_ends(&[&base[old.clone()], &earlier, &later]);
         let old = old.start + unchanged.0..old.end - unchanged.1;
-        let place = format!("line {}", old.start + 1);
+        let place = place(old.start);
+        starts.push((merged.len(), old.start));
         match (agreed, overlap) {
             (Some(lines), _) => {
                 merged.extend(lines);
@@ -53,7 +64,7 @@ pub(crate) fn lines<'a>(
             }
             (None, Overlap::Latest) => {
                 merged.extend(later);
-                report.discarded.push(place);
+                discarded.insert(old.start);
             }
             (None, Overlap::Both) => {
                 merged.extend(&earlier[..earlier.len() - suffix]);
@@ -62,7 +73,7 @@ pub(crate) fn lines<'a>(
                 let is_removal = earlier.len().min(later.len()) == unchanged.0 + unchanged.1;
                 if !old.is_empty() && (is_removal || group.iter().any(is_partial)) {
                     // One side's version brings back lines that the other side removed or replaced.
-                    report.discarded.push(place);
+                    discarded.insert(old.start);
                 } else if !old.is_empty() || (prefix, suffix) != unchanged {
                     // Both removed the same lines, or added some that the result has once.
                     report.coincided.push(place);
@@ -71,7 +82,21 @@ pub(crate) fn lines<'a>(
         }
     }
     merged.extend(&base[copied..]);
+    discarded.extend(displaced(&merged, &starts));
+    report.discarded.extend(discarded.into_iter().map(place));
     Ok(merged)
+}
+
+fn place(at: usize) -> String {
+    format!("line {}", at + 1)
+}
+
+/// Returns where the edits begin in the base whose lines stand under other lines than their writer saw.
+fn displaced(merged: &[Line<'_>], starts: &[(usize, usize)]) -> BTreeSet<usize> {
+    let sections = outline::sections(merged);
+    let is_displaced = |&at: &usize| merged[at].section.is_some_and(|own| Some(own) != sections[at]);
+    let edit = |at: usize| starts[starts.partition_point(|start| start.0 <= at) - 1].1;
+    (0..merged.len()).filter(is_displaced).map(edit).collect()
 }
 
 /// Returns how many of the first edits are connected by overlaps.

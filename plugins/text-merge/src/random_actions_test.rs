@@ -198,9 +198,13 @@ fn combined(old: &[String], sides: [&Actions; 2]) -> Option<(String, bool)> {
     Some((result.text().into_iter().filter(|line| !removed.contains(&line)).collect(), coincided))
 }
 
+fn cases() -> usize {
+    if std::env::var_os("MERGANSER_LONG_TESTS").is_some() { 100_000 } else { 3_000 }
+}
+
 #[test]
 fn a_result_is_exact_or_reported() {
-    let cases = if std::env::var_os("MERGANSER_LONG_TESTS").is_some() { 100_000 } else { 3_000 };
+    let cases = cases();
     let mut choices = Choices::new(&[]);
     let (mut silent, mut reported, mut unresolved, mut needless) = (0, 0, 0, 0);
     for shape in SHAPES.into_iter().cycle().take(cases) {
@@ -226,4 +230,73 @@ fn a_result_is_exact_or_reported() {
     }
     println!("{silent} silent, {reported} reported, {unresolved} unresolved, {needless} with one outcome");
     assert!(needless < cases / 20, "{needless} of {cases} cases have one outcome, and are unresolved");
+}
+
+/// The heading of a record, the beginning of its fields, and what follows it.
+const RECORDS: [(&[&str], &str, &[&str]); 5] = [
+    (&["name?:\n"], "  ", &["\n"]),
+    (&["def name?\n"], "  ", &["end\n", "\n"]),
+    (&["- name?\n"], "  ", &[]),
+    (&["## name?\n", "\n"], "- ", &["\n"]),
+    (&["[name?]\n"], "", &["\n"]),
+];
+
+/// Returns each field with the heading above it.
+fn fields(text: &[String]) -> Vec<(Option<&String>, &String)> {
+    let heading = |at: usize| text[..at].iter().rfind(|line| line.contains("name"));
+    (0..text.len()).filter(|&at| text[at].contains("field")).map(|at| (heading(at), &text[at])).collect()
+}
+
+/// Each side adds, removes or renames a record, or adds, removes or changes a field.
+#[test]
+fn records_are_exact_or_reported() {
+    let (mut choices, mut silent) = (Choices::new(&[]), 0);
+    let mut below = |bound: usize| choices.below(bound as u64) as usize;
+    for (heading, indent, end) in RECORDS.into_iter().cycle().take(cases()) {
+        let field = |value: usize| format!("{indent}field {value}\n");
+        let record = |name: usize, below: &mut dyn FnMut(usize) -> usize| -> Vec<String> {
+            let fields = (0..1 + below(3)).map(|_| field(below(4)));
+            let heading = heading.iter().map(|line| line.replace('?', &name.to_string()));
+            heading.chain(fields).chain(end.iter().map(|&line| line.into())).collect()
+        };
+        let records = Vec::from_iter((0..2 + below(3)).map(|name| record(name, &mut below)));
+        let old = records.concat();
+        let sides = [10, 20].map(|fresh| {
+            let (mut side, which) = (Actions::none(&old), below(records.len()));
+            let (start, length) = (records[..which].concat().len(), records[which].len());
+            let at = start + heading.len() + below(length - heading.len() - end.len());
+            match below(6) {
+                0 => side.inserted[start + below(2) * length] = record(fresh, &mut below),
+                1 => side.lines[start..start + length].fill(None),
+                2 => side.lines[start] = Some(record(fresh, &mut below).remove(0)),
+                3 => side.inserted[at + below(2)].push(field(fresh)),
+                4 => side.lines[at] = Some(field(fresh)),
+                _ => side.lines[at] = None,
+            }
+            side
+        });
+        let [earlier, later] = sides.each_ref().map(Actions::text);
+        let merged = merge("unresolved", base(old.concat()), &earlier.concat(), &later.concat());
+        if merged.starts_with("both sides") || Report::take() != Some(Report::empty()) {
+            continue;
+        }
+        silent += 1;
+        let case = format!("{:?} gave {merged:?}", [&old, &earlier, &later].map(|text| text.concat()));
+        let [mut both, other] = sides;
+        for at in 0..=old.len() {
+            if other.touches(&old, at) {
+                assert!(!both.touches(&old, at), "{case}");
+                both.lines[at] = other.lines[at].clone();
+            }
+            assert!(both.inserted[at].is_empty() || other.inserted[at].is_empty(), "{case}");
+            both.inserted[at].extend_from_slice(&other.inserted[at]);
+        }
+        let both = both.text();
+        assert_eq!(merged, both.concat(), "{case}");
+        let mut new =
+            [&earlier, &later].into_iter().flat_map(|text| fields(text)).filter(|it| !old.contains(it.1));
+        assert!(new.all(|field| fields(&both).contains(&field)), "{case}");
+    }
+    println!("records: {silent} silent");
+    assert!(silent > cases() / 2, "{silent}");
 }

@@ -4,6 +4,8 @@
 //! text, so an editor that changes them conflicts with no edit. But if any version mixes both kinds of ending, the
 //! endings are data: they are compared as part of their lines, and never converted.
 
+use crate::outline;
+
 /// The most lines that are compared, which bounds the cost of a diff.
 pub(crate) const LINES_MAX: usize = 20_000;
 
@@ -22,6 +24,19 @@ pub(crate) struct Line<'a> {
     pub(crate) compared: &'a [u8],
     /// Only the last line may have none.
     ending: Option<Ending>,
+    /// What the line stands under in its sibling. Blank lines and those of the base have nothing here.
+    pub(crate) section: Option<u64>,
+}
+
+impl Line<'_> {
+    /// Returns `None` for a blank line.
+    pub(crate) fn indent(&self) -> Option<usize> {
+        self.content.iter().position(|byte| !byte.is_ascii_whitespace())
+    }
+
+    pub(crate) fn is_blank(&self) -> bool {
+        self.indent().is_none()
+    }
 }
 
 impl PartialEq for Line<'_> {
@@ -37,10 +52,13 @@ pub(crate) struct Text<'a> {
 
 impl<'a> Text<'a> {
     fn parse(value: &'a [u8]) -> Result<Text<'a>, String> {
-        let line = |compared: &'a [u8]| match compared {
-            [content @ .., b'\r', b'\n'] => Line { content, compared, ending: Some(Ending::CrLf) },
-            [content @ .., b'\n'] => Line { content, compared, ending: Some(Ending::Lf) },
-            content => Line { content, compared, ending: None },
+        let line = |compared: &'a [u8]| {
+            let (content, ending) = match compared {
+                [content @ .., b'\r', b'\n'] => (content, Some(Ending::CrLf)),
+                [content @ .., b'\n'] => (content, Some(Ending::Lf)),
+                content => (content, None),
+            };
+            Line { content, compared, ending, section: None }
         };
         let unmarked = value.strip_prefix(BYTE_ORDER_MARK);
         let lines = unmarked.unwrap_or(value).split_inclusive(|&byte| byte == b'\n');
@@ -71,6 +89,9 @@ pub(crate) fn read([base, earlier, later]: [&[u8]; 3]) -> Result<[Text<'_>; 3], 
     let mut texts = [Text::parse(base)?, Text::parse(earlier)?, Text::parse(later)?];
     if !endings_are_data(&texts) {
         texts.iter_mut().flat_map(|text| &mut text.lines).for_each(|line| line.compared = line.content);
+    }
+    for Text { lines, .. } in &mut texts[1..] {
+        outline::sections(lines).into_iter().zip(lines).for_each(|(section, line)| line.section = section);
     }
     Ok(texts)
 }
