@@ -29,6 +29,8 @@ type fakeNode struct {
 	value  []byte
 	onPut  func(context.Context, *pb.PutRequest) error
 	onWait func()
+	// Without onRewrite, the node is too old for that call.
+	onRewrite func(*pb.RewriteRequest) (string, error)
 
 	readRevision, putRevision []byte
 	merges                    bool
@@ -49,6 +51,14 @@ func (n *fakeNode) Get(context.Context, *pb.GetRequest) (*pb.GetReply, error) {
 
 func (n *fakeNode) Put(ctx context.Context, put *pb.PutRequest) (*pb.WriteReply, error) {
 	return &pb.WriteReply{Context: put.GetRequestId(), Revision: n.putRevision}, n.onPut(ctx, put)
+}
+
+func (n *fakeNode) Rewrite(ctx context.Context, request *pb.RewriteRequest) (*pb.RewriteReply, error) {
+	if n.onRewrite == nil {
+		return n.UnimplementedKvServer.Rewrite(ctx, request)
+	}
+	value, err := n.onRewrite(request)
+	return &pb.RewriteReply{Value: []byte(value)}, err
 }
 
 // BatchWrite refuses its one item, as a node would that has restarted.
@@ -289,26 +299,6 @@ func TestAWatchEndsWithItsContext(t *testing.T) {
 	}
 	if !slices.Equal(types, []EventType{EventReset, EventSynced, ""}) || !errors.Is(last, context.Canceled) {
 		t.Errorf("got %q and %v", types, last)
-	}
-}
-
-func TestUntouchedFloatsKeepTheirDigits(t *testing.T) {
-	type prices struct {
-		List []float64
-		Rate float32
-		Fee  float64
-	}
-	node := &fakeNode{value: []byte(`{"Fee": 1.50, "List": [1e2, 0.10000000000000001], "Rate": 0.123456789012}`)}
-	puts := node.recordPuts(0)
-	err := DocumentAt[prices](node.connect(t), "ada").Update(t.Context(), func(p *prices) error {
-		p.List, p.Fee = p.List[1:], 0.2
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := string((<-puts).GetValue()); got != `{"Fee":0.2,"List":[0.10000000000000001],"Rate":0.123456789012}` {
-		t.Error(got)
 	}
 }
 

@@ -3,8 +3,6 @@ package merganser
 import (
 	"context"
 	"errors"
-	"reflect"
-	"strings"
 
 	pb "merganser.example/merganser/merganserv1"
 )
@@ -56,21 +54,20 @@ func (d Document[T]) Get(ctx context.Context) (document T, err error) {
 // Update reads the document (the zero T if it is missing), lets edit change it, and writes it back. See
 // [Keyspace.Update] for when edit runs again, for its errors, and for the expiry and the content type.
 //
-// Only what edit has changed in the encoding of T is written. The rest stays as it is stored, with the fields that T
-// lacks, the digits that a float cannot hold, nulls, and the values that a decoder replaces. An element of an array is
-// recognized by being unchanged, by its field "id", "key" or "name", or else by its position. If edit may have moved or
-// copied such data, or if it is unclear which element has it, the update fails with [ErrInvalidValue] and writes
-// nothing. Then add the missing fields to T, use json.Number or json.RawMessage, or call [Keyspace.Patch].
+// A node applies only what edit has changed in the encoding of T. The rest stays as it is stored, with the fields that T
+// lacks, nulls, and the digits that a float cannot hold. If it is unclear where such data belongs after the edit, the
+// update fails with [ErrInvalidValue] and writes nothing. Then add the missing fields to T, use json.Number or
+// json.RawMessage, or call [Keyspace.Patch].
 func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
 	written, err := d.keyspace.update(ctx, d.key, "application/json", func(entry *Entry) (updateRound, error) {
 		if _, err := entry.Value(); errors.Is(err, ErrUnresolved) {
 			if d.onConflict == nil {
 				return updateRound{}, err
 			}
-			value, err := rewrite(entry.Values(), *d.onConflict)
+			value, err := d.rewrite(ctx, entry.Values(), *d.onConflict)
 			return updateRound{value: value, isResolution: true}, err
 		}
-		value, err := rewrite(entry.Values(), func(documents []T) (document T, err error) {
+		value, err := d.rewrite(ctx, entry.Values(), func(documents []T) (document T, err error) {
 			if len(documents) > 0 {
 				document = documents[0]
 			}
@@ -83,29 +80,4 @@ func (d Document[T]) Update(ctx context.Context, edit func(*T) error) error {
 		(*d.onMerge)(written.GetMerge())
 	}
 	return err
-}
-
-// rewrite decodes the stored values, and applies to them what change makes of them.
-func rewrite[T any](stored [][]byte, change func([]T) (T, error)) ([]byte, error) {
-	documents, siblings := make([]T, len(stored)), make([]sibling, len(stored))
-	for i, value := range stored {
-		if err := decodeJSON(value, &documents[i]); err != nil {
-			return nil, err
-		}
-		before, err := encodeJSON(&documents[i])
-		if err != nil {
-			return nil, err
-		}
-		siblings[i] = sibling{strings.TrimPrefix(string(value), "\ufeff"), string(before)}
-	}
-	document, err := change(documents)
-	if err != nil {
-		return nil, err
-	}
-	after, err := encodeJSON(&document)
-	if err != nil {
-		return nil, err
-	}
-	result, err := applyDifference(reflect.TypeFor[T](), siblings, string(after))
-	return []byte(result), err
 }

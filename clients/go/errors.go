@@ -66,6 +66,7 @@ type Error struct {
 	unknownEffect bool   // whether this attempt may have changed anything
 	// cancelsDuplicates tells whether attempts of this write at several nodes count once.
 	cancelsDuplicates bool
+	isUnimplemented   bool // whether the node does not know the call
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("merganser: %s: %s", string(e.Code), e.describe()) }
@@ -134,6 +135,7 @@ func fromCode(code codes.Code, message string) *Error {
 		e.Code, e.unknownEffect = ErrUnavailable, true
 	case codes.Unimplemented:
 		e.Code, e.Message = ErrUnavailable, "the server is not a Merganser node, or runs a different version"
+		e.isUnimplemented = true
 	case codes.InvalidArgument, codes.OutOfRange:
 		e.Code = ErrInvalidArgument
 	case codes.AlreadyExists:

@@ -462,7 +462,7 @@ func (x ScanRequest_Show) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ScanRequest_Show.Descriptor instead.
 func (ScanRequest_Show) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{22, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{24, 0}
 }
 
 type OutcomeReply_Effect int32
@@ -515,7 +515,7 @@ func (x OutcomeReply_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OutcomeReply_Effect.Descriptor instead.
 func (OutcomeReply_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37, 0}
 }
 
 type Problem_Effect int32
@@ -567,7 +567,7 @@ func (x Problem_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Effect.Descriptor instead.
 func (Problem_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47, 0}
 }
 
 type Problem_Retry int32
@@ -623,7 +623,7 @@ func (x Problem_Retry) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Problem_Retry.Descriptor instead.
 func (Problem_Retry) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45, 1}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47, 1}
 }
 
 type Uncertain_Cause int32
@@ -678,7 +678,7 @@ func (x Uncertain_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Uncertain_Cause.Descriptor instead.
 func (Uncertain_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49, 0}
 }
 
 type InvalidContext_Reason int32
@@ -734,7 +734,7 @@ func (x InvalidContext_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use InvalidContext_Reason.Descriptor instead.
 func (InvalidContext_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64, 0}
 }
 
 type Unresolved_Cause int32
@@ -790,7 +790,7 @@ func (x Unresolved_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Unresolved_Cause.Descriptor instead.
 func (Unresolved_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{68, 0}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{70, 0}
 }
 
 // A point on the monotonic clock of one boot of a node. The clock is never adjusted, and keeps running while
@@ -2494,6 +2494,138 @@ func (x *PatchRequest) GetSession() *Session {
 	return nil
 }
 
+// Decoding and encoding JSON can round numbers, fill in nulls and drop unknown fields. So a client encodes a document
+// before and after its edit, and the node applies only the difference to the stored text. If each source's two texts
+// are equal, `edited` is the result, and the call is not needed.
+//
+// Fails with `InvalidValue`, of the kind `ambiguous`, if it is unclear where data that the encoding lacks belongs after
+// the edit. The request may have 8 MiB.
+type RewriteRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The keyspace that will get the result. The caller needs the right to write there.
+	Keyspace string `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	// The value that was edited, or the siblings that the edit resolves.
+	Sources []*RewriteRequest_Source `protobuf:"bytes,2,rep,name=sources,proto3" json:"sources,omitempty"`
+	// The client's encoding after the edit.
+	Edited []byte `protobuf:"bytes,3,opt,name=edited,proto3" json:"edited,omitempty"`
+	// The names of the fields that the encoding omits while they are zero or empty, such as those with Go's `omitempty`.
+	OmittedFields []string `protobuf:"bytes,4,rep,name=omitted_fields,json=omittedFields,proto3" json:"omitted_fields,omitempty"`
+	// Those of them that hold an object by value, so that their absence after the edit need not be a removal.
+	OmittedObjects []string `protobuf:"bytes,5,rep,name=omitted_objects,json=omittedObjects,proto3" json:"omitted_objects,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RewriteRequest) Reset() {
+	*x = RewriteRequest{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RewriteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RewriteRequest) ProtoMessage() {}
+
+func (x *RewriteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RewriteRequest.ProtoReflect.Descriptor instead.
+func (*RewriteRequest) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RewriteRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *RewriteRequest) GetSources() []*RewriteRequest_Source {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *RewriteRequest) GetEdited() []byte {
+	if x != nil {
+		return x.Edited
+	}
+	return nil
+}
+
+func (x *RewriteRequest) GetOmittedFields() []string {
+	if x != nil {
+		return x.OmittedFields
+	}
+	return nil
+}
+
+func (x *RewriteRequest) GetOmittedObjects() []string {
+	if x != nil {
+		return x.OmittedObjects
+	}
+	return nil
+}
+
+type RewriteReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The edited document, in which all that the edit has not changed keeps its stored bytes.
+	Value         []byte `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RewriteReply) Reset() {
+	*x = RewriteReply{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RewriteReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RewriteReply) ProtoMessage() {}
+
+func (x *RewriteReply) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RewriteReply.ProtoReflect.Descriptor instead.
+func (*RewriteReply) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *RewriteReply) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 type DeleteRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -2520,7 +2652,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[18]
+	mi := &file_merganser_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2664,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[18]
+	mi := &file_merganser_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2677,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteRequest) GetKeyspace() string {
@@ -2689,7 +2821,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[19]
+	mi := &file_merganser_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2833,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[19]
+	mi := &file_merganser_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2846,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ApplyRequest) GetKeyspace() string {
@@ -2857,7 +2989,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[20]
+	mi := &file_merganser_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +3001,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[20]
+	mi := &file_merganser_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +3014,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *QueryRequest) GetKeyspace() string {
@@ -2967,7 +3099,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[21]
+	mi := &file_merganser_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3111,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[21]
+	mi := &file_merganser_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3124,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *QueryReply) GetState() State {
@@ -3090,7 +3222,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[22]
+	mi := &file_merganser_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3102,7 +3234,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[22]
+	mi := &file_merganser_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3115,7 +3247,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ScanRequest) GetKeyspace() string {
@@ -3250,7 +3382,7 @@ type ScanReply struct {
 
 func (x *ScanReply) Reset() {
 	*x = ScanReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[23]
+	mi := &file_merganser_v1_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3394,7 @@ func (x *ScanReply) String() string {
 func (*ScanReply) ProtoMessage() {}
 
 func (x *ScanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[23]
+	mi := &file_merganser_v1_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3407,7 @@ func (x *ScanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanReply.ProtoReflect.Descriptor instead.
 func (*ScanReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ScanReply) GetItems() []*ScanItem {
@@ -3337,7 +3469,7 @@ type Counts struct {
 
 func (x *Counts) Reset() {
 	*x = Counts{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[24]
+	mi := &file_merganser_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3481,7 @@ func (x *Counts) String() string {
 func (*Counts) ProtoMessage() {}
 
 func (x *Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[24]
+	mi := &file_merganser_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3494,7 @@ func (x *Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counts.ProtoReflect.Descriptor instead.
 func (*Counts) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Counts) GetKeys() uint64 {
@@ -3429,7 +3561,7 @@ type ScanItem struct {
 
 func (x *ScanItem) Reset() {
 	*x = ScanItem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[25]
+	mi := &file_merganser_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3441,7 +3573,7 @@ func (x *ScanItem) String() string {
 func (*ScanItem) ProtoMessage() {}
 
 func (x *ScanItem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[25]
+	mi := &file_merganser_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3454,7 +3586,7 @@ func (x *ScanItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanItem.ProtoReflect.Descriptor instead.
 func (*ScanItem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ScanItem) GetKey() []byte {
@@ -3570,7 +3702,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[26]
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3714,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[26]
+	mi := &file_merganser_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3727,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -3702,7 +3834,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3714,7 +3846,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[27]
+	mi := &file_merganser_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3727,7 +3859,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchReply) GetItems() []*ScanItem {
@@ -3788,7 +3920,7 @@ type ItemDelta struct {
 
 func (x *ItemDelta) Reset() {
 	*x = ItemDelta{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +3932,7 @@ func (x *ItemDelta) String() string {
 func (*ItemDelta) ProtoMessage() {}
 
 func (x *ItemDelta) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[28]
+	mi := &file_merganser_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +3945,7 @@ func (x *ItemDelta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemDelta.ProtoReflect.Descriptor instead.
 func (*ItemDelta) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ItemDelta) GetToken() []byte {
@@ -3868,7 +4000,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3880,7 +4012,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[29]
+	mi := &file_merganser_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3893,7 +4025,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ChangesRequest) GetKeyspace() string {
@@ -3984,7 +4116,7 @@ type ChangesReply struct {
 
 func (x *ChangesReply) Reset() {
 	*x = ChangesReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4128,7 @@ func (x *ChangesReply) String() string {
 func (*ChangesReply) ProtoMessage() {}
 
 func (x *ChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[30]
+	mi := &file_merganser_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4141,7 @@ func (x *ChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesReply.ProtoReflect.Descriptor instead.
 func (*ChangesReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ChangesReply) GetItems() []*ScanItem {
@@ -4097,7 +4229,7 @@ type WriteReply struct {
 
 func (x *WriteReply) Reset() {
 	*x = WriteReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4241,7 @@ func (x *WriteReply) String() string {
 func (*WriteReply) ProtoMessage() {}
 
 func (x *WriteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[31]
+	mi := &file_merganser_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4254,7 @@ func (x *WriteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteReply.ProtoReflect.Descriptor instead.
 func (*WriteReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WriteReply) GetDot() *Dot {
@@ -4223,7 +4355,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4235,7 +4367,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[32]
+	mi := &file_merganser_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4248,7 +4380,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *QueryAnswer) GetState() State {
@@ -4288,7 +4420,7 @@ type WriteMerge struct {
 
 func (x *WriteMerge) Reset() {
 	*x = WriteMerge{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4300,7 +4432,7 @@ func (x *WriteMerge) String() string {
 func (*WriteMerge) ProtoMessage() {}
 
 func (x *WriteMerge) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[33]
+	mi := &file_merganser_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4313,7 +4445,7 @@ func (x *WriteMerge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteMerge.ProtoReflect.Descriptor instead.
 func (*WriteMerge) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WriteMerge) GetReport() *MergeReport {
@@ -4367,7 +4499,7 @@ type OutcomeRequest struct {
 
 func (x *OutcomeRequest) Reset() {
 	*x = OutcomeRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4379,7 +4511,7 @@ func (x *OutcomeRequest) String() string {
 func (*OutcomeRequest) ProtoMessage() {}
 
 func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[34]
+	mi := &file_merganser_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4392,7 +4524,7 @@ func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
 func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OutcomeRequest) GetKeyspace() string {
@@ -4488,7 +4620,7 @@ type OutcomeReply struct {
 
 func (x *OutcomeReply) Reset() {
 	*x = OutcomeReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4632,7 @@ func (x *OutcomeReply) String() string {
 func (*OutcomeReply) ProtoMessage() {}
 
 func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[35]
+	mi := &file_merganser_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4645,7 @@ func (x *OutcomeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeReply.ProtoReflect.Descriptor instead.
 func (*OutcomeReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OutcomeReply) GetEffect() OutcomeReply_Effect {
@@ -4546,7 +4678,7 @@ type BatchGetRequest struct {
 
 func (x *BatchGetRequest) Reset() {
 	*x = BatchGetRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4558,7 +4690,7 @@ func (x *BatchGetRequest) String() string {
 func (*BatchGetRequest) ProtoMessage() {}
 
 func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[36]
+	mi := &file_merganser_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4571,7 +4703,7 @@ func (x *BatchGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetRequest.ProtoReflect.Descriptor instead.
 func (*BatchGetRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BatchGetRequest) GetItems() []*GetRequest {
@@ -4590,7 +4722,7 @@ type BatchGetReply struct {
 
 func (x *BatchGetReply) Reset() {
 	*x = BatchGetReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4734,7 @@ func (x *BatchGetReply) String() string {
 func (*BatchGetReply) ProtoMessage() {}
 
 func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[37]
+	mi := &file_merganser_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4747,7 @@ func (x *BatchGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchGetReply.ProtoReflect.Descriptor instead.
 func (*BatchGetReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BatchGetReply) GetItems() []*GetOutcome {
@@ -4638,7 +4770,7 @@ type GetOutcome struct {
 
 func (x *GetOutcome) Reset() {
 	*x = GetOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4782,7 @@ func (x *GetOutcome) String() string {
 func (*GetOutcome) ProtoMessage() {}
 
 func (x *GetOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[38]
+	mi := &file_merganser_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4795,7 @@ func (x *GetOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcome.ProtoReflect.Descriptor instead.
 func (*GetOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GetOutcome) GetOutcome() isGetOutcome_Outcome {
@@ -4716,7 +4848,7 @@ type BatchWriteRequest struct {
 
 func (x *BatchWriteRequest) Reset() {
 	*x = BatchWriteRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4728,7 +4860,7 @@ func (x *BatchWriteRequest) String() string {
 func (*BatchWriteRequest) ProtoMessage() {}
 
 func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[39]
+	mi := &file_merganser_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4741,7 +4873,7 @@ func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteRequest.ProtoReflect.Descriptor instead.
 func (*BatchWriteRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BatchWriteRequest) GetItems() []*WriteItem {
@@ -4765,7 +4897,7 @@ type WriteItem struct {
 
 func (x *WriteItem) Reset() {
 	*x = WriteItem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4777,7 +4909,7 @@ func (x *WriteItem) String() string {
 func (*WriteItem) ProtoMessage() {}
 
 func (x *WriteItem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[40]
+	mi := &file_merganser_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4790,7 +4922,7 @@ func (x *WriteItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteItem.ProtoReflect.Descriptor instead.
 func (*WriteItem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WriteItem) GetWrite() isWriteItem_Write {
@@ -4858,7 +4990,7 @@ type BatchWriteReply struct {
 
 func (x *BatchWriteReply) Reset() {
 	*x = BatchWriteReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4870,7 +5002,7 @@ func (x *BatchWriteReply) String() string {
 func (*BatchWriteReply) ProtoMessage() {}
 
 func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[41]
+	mi := &file_merganser_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4883,7 +5015,7 @@ func (x *BatchWriteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteReply.ProtoReflect.Descriptor instead.
 func (*BatchWriteReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BatchWriteReply) GetItems() []*WriteOutcome {
@@ -4906,7 +5038,7 @@ type WriteOutcome struct {
 
 func (x *WriteOutcome) Reset() {
 	*x = WriteOutcome{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4918,7 +5050,7 @@ func (x *WriteOutcome) String() string {
 func (*WriteOutcome) ProtoMessage() {}
 
 func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[42]
+	mi := &file_merganser_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4931,7 +5063,7 @@ func (x *WriteOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOutcome.ProtoReflect.Descriptor instead.
 func (*WriteOutcome) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *WriteOutcome) GetOutcome() isWriteOutcome_Outcome {
@@ -4997,7 +5129,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5009,7 +5141,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[43]
+	mi := &file_merganser_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5022,7 +5154,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PipelineRequest) GetId() uint64 {
@@ -5173,7 +5305,7 @@ type PipelineReply struct {
 
 func (x *PipelineReply) Reset() {
 	*x = PipelineReply{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5185,7 +5317,7 @@ func (x *PipelineReply) String() string {
 func (*PipelineReply) ProtoMessage() {}
 
 func (x *PipelineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[44]
+	mi := &file_merganser_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5198,7 +5330,7 @@ func (x *PipelineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineReply.ProtoReflect.Descriptor instead.
 func (*PipelineReply) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PipelineReply) GetId() uint64 {
@@ -5359,7 +5491,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5371,7 +5503,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[45]
+	mi := &file_merganser_v1_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5384,7 +5516,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Problem) GetCode() uint32 {
@@ -5809,7 +5941,7 @@ type NotEnoughReplicas struct {
 
 func (x *NotEnoughReplicas) Reset() {
 	*x = NotEnoughReplicas{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5821,7 +5953,7 @@ func (x *NotEnoughReplicas) String() string {
 func (*NotEnoughReplicas) ProtoMessage() {}
 
 func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[46]
+	mi := &file_merganser_v1_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5834,7 +5966,7 @@ func (x *NotEnoughReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotEnoughReplicas.ProtoReflect.Descriptor instead.
 func (*NotEnoughReplicas) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{46}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NotEnoughReplicas) GetNeeded() uint32 {
@@ -5883,7 +6015,7 @@ type Uncertain struct {
 
 func (x *Uncertain) Reset() {
 	*x = Uncertain{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5895,7 +6027,7 @@ func (x *Uncertain) String() string {
 func (*Uncertain) ProtoMessage() {}
 
 func (x *Uncertain) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[47]
+	mi := &file_merganser_v1_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5908,7 +6040,7 @@ func (x *Uncertain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uncertain.ProtoReflect.Descriptor instead.
 func (*Uncertain) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{47}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Uncertain) GetDot() *Dot {
@@ -5955,7 +6087,7 @@ type RequestIdReused struct {
 
 func (x *RequestIdReused) Reset() {
 	*x = RequestIdReused{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5967,7 +6099,7 @@ func (x *RequestIdReused) String() string {
 func (*RequestIdReused) ProtoMessage() {}
 
 func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[48]
+	mi := &file_merganser_v1_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5980,7 +6112,7 @@ func (x *RequestIdReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestIdReused.ProtoReflect.Descriptor instead.
 func (*RequestIdReused) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{48}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
 }
 
 // The caller lacks a right (PERMISSION_DENIED) or is not authenticated (UNAUTHENTICATED). Nothing was
@@ -6000,7 +6132,7 @@ type MissingRight struct {
 
 func (x *MissingRight) Reset() {
 	*x = MissingRight{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6144,7 @@ func (x *MissingRight) String() string {
 func (*MissingRight) ProtoMessage() {}
 
 func (x *MissingRight) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[49]
+	mi := &file_merganser_v1_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6157,7 @@ func (x *MissingRight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingRight.ProtoReflect.Descriptor instead.
 func (*MissingRight) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{49}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *MissingRight) GetPrincipal() string {
@@ -6060,7 +6192,7 @@ type Conflict struct {
 
 func (x *Conflict) Reset() {
 	*x = Conflict{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6072,7 +6204,7 @@ func (x *Conflict) String() string {
 func (*Conflict) ProtoMessage() {}
 
 func (x *Conflict) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[50]
+	mi := &file_merganser_v1_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6085,7 +6217,7 @@ func (x *Conflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conflict.ProtoReflect.Descriptor instead.
 func (*Conflict) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{50}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Conflict) GetRevision() string {
@@ -6108,7 +6240,7 @@ type LimitReached struct {
 
 func (x *LimitReached) Reset() {
 	*x = LimitReached{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6120,7 +6252,7 @@ func (x *LimitReached) String() string {
 func (*LimitReached) ProtoMessage() {}
 
 func (x *LimitReached) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[51]
+	mi := &file_merganser_v1_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6133,7 +6265,7 @@ func (x *LimitReached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReached.ProtoReflect.Descriptor instead.
 func (*LimitReached) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{51}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LimitReached) GetWhat() string {
@@ -6177,7 +6309,7 @@ type SiblingLimit struct {
 
 func (x *SiblingLimit) Reset() {
 	*x = SiblingLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6189,7 +6321,7 @@ func (x *SiblingLimit) String() string {
 func (*SiblingLimit) ProtoMessage() {}
 
 func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[52]
+	mi := &file_merganser_v1_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6202,7 +6334,7 @@ func (x *SiblingLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiblingLimit.ProtoReflect.Descriptor instead.
 func (*SiblingLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{52}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SiblingLimit) GetSiblings() uint32 {
@@ -6255,7 +6387,7 @@ type OperandLimit struct {
 
 func (x *OperandLimit) Reset() {
 	*x = OperandLimit{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6267,7 +6399,7 @@ func (x *OperandLimit) String() string {
 func (*OperandLimit) ProtoMessage() {}
 
 func (x *OperandLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[53]
+	mi := &file_merganser_v1_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6280,7 +6412,7 @@ func (x *OperandLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperandLimit.ProtoReflect.Descriptor instead.
 func (*OperandLimit) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{53}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OperandLimit) GetOperands() uint32 {
@@ -6330,7 +6462,7 @@ type Stale struct {
 
 func (x *Stale) Reset() {
 	*x = Stale{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6342,7 +6474,7 @@ func (x *Stale) String() string {
 func (*Stale) ProtoMessage() {}
 
 func (x *Stale) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[54]
+	mi := &file_merganser_v1_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6355,7 +6487,7 @@ func (x *Stale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stale.ProtoReflect.Descriptor instead.
 func (*Stale) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{54}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Stale) GetMissing() []*Dot {
@@ -6381,7 +6513,7 @@ type Changed struct {
 
 func (x *Changed) Reset() {
 	*x = Changed{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6393,7 +6525,7 @@ func (x *Changed) String() string {
 func (*Changed) ProtoMessage() {}
 
 func (x *Changed) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[55]
+	mi := &file_merganser_v1_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6406,7 +6538,7 @@ func (x *Changed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Changed.ProtoReflect.Descriptor instead.
 func (*Changed) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{55}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Changed) GetContext() []byte {
@@ -6433,7 +6565,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6445,7 +6577,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[56]
+	mi := &file_merganser_v1_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6458,7 +6590,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{56}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DiskFull) GetNode() string {
@@ -6479,7 +6611,7 @@ type NotServing struct {
 
 func (x *NotServing) Reset() {
 	*x = NotServing{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6491,7 +6623,7 @@ func (x *NotServing) String() string {
 func (*NotServing) ProtoMessage() {}
 
 func (x *NotServing) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[57]
+	mi := &file_merganser_v1_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6504,7 +6636,7 @@ func (x *NotServing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotServing.ProtoReflect.Descriptor instead.
 func (*NotServing) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{57}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *NotServing) GetNode() string {
@@ -6525,7 +6657,7 @@ type TooLarge struct {
 
 func (x *TooLarge) Reset() {
 	*x = TooLarge{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6537,7 +6669,7 @@ func (x *TooLarge) String() string {
 func (*TooLarge) ProtoMessage() {}
 
 func (x *TooLarge) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[58]
+	mi := &file_merganser_v1_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6550,7 +6682,7 @@ func (x *TooLarge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooLarge.ProtoReflect.Descriptor instead.
 func (*TooLarge) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{58}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TooLarge) GetWhat() string {
@@ -6585,7 +6717,7 @@ type InvalidValue struct {
 
 func (x *InvalidValue) Reset() {
 	*x = InvalidValue{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6597,7 +6729,7 @@ func (x *InvalidValue) String() string {
 func (*InvalidValue) ProtoMessage() {}
 
 func (x *InvalidValue) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[59]
+	mi := &file_merganser_v1_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6610,7 +6742,7 @@ func (x *InvalidValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidValue.ProtoReflect.Descriptor instead.
 func (*InvalidValue) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{59}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *InvalidValue) GetKind() string {
@@ -6635,7 +6767,7 @@ type ContextRequired struct {
 
 func (x *ContextRequired) Reset() {
 	*x = ContextRequired{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6647,7 +6779,7 @@ func (x *ContextRequired) String() string {
 func (*ContextRequired) ProtoMessage() {}
 
 func (x *ContextRequired) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[60]
+	mi := &file_merganser_v1_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6660,7 +6792,7 @@ func (x *ContextRequired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRequired.ProtoReflect.Descriptor instead.
 func (*ContextRequired) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{60}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62}
 }
 
 // The node no longer has the value that the write is based on. Nothing was changed. Repeat the write with `base`.
@@ -6672,7 +6804,7 @@ type BaseNeeded struct {
 
 func (x *BaseNeeded) Reset() {
 	*x = BaseNeeded{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6684,7 +6816,7 @@ func (x *BaseNeeded) String() string {
 func (*BaseNeeded) ProtoMessage() {}
 
 func (x *BaseNeeded) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[61]
+	mi := &file_merganser_v1_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6697,7 +6829,7 @@ func (x *BaseNeeded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BaseNeeded.ProtoReflect.Descriptor instead.
 func (*BaseNeeded) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{61}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{63}
 }
 
 type InvalidContext struct {
@@ -6709,7 +6841,7 @@ type InvalidContext struct {
 
 func (x *InvalidContext) Reset() {
 	*x = InvalidContext{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[62]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6721,7 +6853,7 @@ func (x *InvalidContext) String() string {
 func (*InvalidContext) ProtoMessage() {}
 
 func (x *InvalidContext) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[62]
+	mi := &file_merganser_v1_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6734,7 +6866,7 @@ func (x *InvalidContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidContext.ProtoReflect.Descriptor instead.
 func (*InvalidContext) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{62}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *InvalidContext) GetReason() InvalidContext_Reason {
@@ -6753,7 +6885,7 @@ type UnknownKeyspace struct {
 
 func (x *UnknownKeyspace) Reset() {
 	*x = UnknownKeyspace{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[63]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6765,7 +6897,7 @@ func (x *UnknownKeyspace) String() string {
 func (*UnknownKeyspace) ProtoMessage() {}
 
 func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[63]
+	mi := &file_merganser_v1_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6778,7 +6910,7 @@ func (x *UnknownKeyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnknownKeyspace.ProtoReflect.Descriptor instead.
 func (*UnknownKeyspace) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{63}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *UnknownKeyspace) GetKeyspace() string {
@@ -6797,7 +6929,7 @@ type Overloaded struct {
 
 func (x *Overloaded) Reset() {
 	*x = Overloaded{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[64]
+	mi := &file_merganser_v1_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6809,7 +6941,7 @@ func (x *Overloaded) String() string {
 func (*Overloaded) ProtoMessage() {}
 
 func (x *Overloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[64]
+	mi := &file_merganser_v1_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6822,7 +6954,7 @@ func (x *Overloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overloaded.ProtoReflect.Descriptor instead.
 func (*Overloaded) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{64}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Overloaded) GetRetryAfterMs() uint32 {
@@ -6842,7 +6974,7 @@ type KeyTooHot struct {
 
 func (x *KeyTooHot) Reset() {
 	*x = KeyTooHot{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[65]
+	mi := &file_merganser_v1_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6854,7 +6986,7 @@ func (x *KeyTooHot) String() string {
 func (*KeyTooHot) ProtoMessage() {}
 
 func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[65]
+	mi := &file_merganser_v1_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6867,7 +6999,7 @@ func (x *KeyTooHot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTooHot.ProtoReflect.Descriptor instead.
 func (*KeyTooHot) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{65}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *KeyTooHot) GetRetryAfterMs() uint32 {
@@ -6887,7 +7019,7 @@ type Late struct {
 
 func (x *Late) Reset() {
 	*x = Late{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[66]
+	mi := &file_merganser_v1_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6899,7 +7031,7 @@ func (x *Late) String() string {
 func (*Late) ProtoMessage() {}
 
 func (x *Late) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[66]
+	mi := &file_merganser_v1_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6912,7 +7044,7 @@ func (x *Late) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Late.ProtoReflect.Descriptor instead.
 func (*Late) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{66}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{68}
 }
 
 type InvalidArgument struct {
@@ -6925,7 +7057,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[67]
+	mi := &file_merganser_v1_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7069,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[67]
+	mi := &file_merganser_v1_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7082,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{67}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -6979,7 +7111,7 @@ type Unresolved struct {
 
 func (x *Unresolved) Reset() {
 	*x = Unresolved{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[68]
+	mi := &file_merganser_v1_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6991,7 +7123,7 @@ func (x *Unresolved) String() string {
 func (*Unresolved) ProtoMessage() {}
 
 func (x *Unresolved) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[68]
+	mi := &file_merganser_v1_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7004,7 +7136,7 @@ func (x *Unresolved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unresolved.ProtoReflect.Descriptor instead.
 func (*Unresolved) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{68}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Unresolved) GetReason() string {
@@ -7034,7 +7166,7 @@ type ClockSkew struct {
 
 func (x *ClockSkew) Reset() {
 	*x = ClockSkew{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[69]
+	mi := &file_merganser_v1_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7178,7 @@ func (x *ClockSkew) String() string {
 func (*ClockSkew) ProtoMessage() {}
 
 func (x *ClockSkew) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[69]
+	mi := &file_merganser_v1_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7191,7 @@ func (x *ClockSkew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockSkew.ProtoReflect.Descriptor instead.
 func (*ClockSkew) Descriptor() ([]byte, []int) {
-	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{69}
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClockSkew) GetAheadMs() int64 {
@@ -7087,7 +7219,7 @@ type GetFrame_Chunk struct {
 
 func (x *GetFrame_Chunk) Reset() {
 	*x = GetFrame_Chunk{}
-	mi := &file_merganser_v1_kv_proto_msgTypes[70]
+	mi := &file_merganser_v1_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7099,7 +7231,7 @@ func (x *GetFrame_Chunk) String() string {
 func (*GetFrame_Chunk) ProtoMessage() {}
 
 func (x *GetFrame_Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_merganser_v1_kv_proto_msgTypes[70]
+	mi := &file_merganser_v1_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7134,6 +7266,60 @@ func (x *GetFrame_Chunk) GetLast() bool {
 		return x.Last
 	}
 	return false
+}
+
+type RewriteRequest_Source struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The value as it was read.
+	Stored []byte `protobuf:"bytes,1,opt,name=stored,proto3" json:"stored,omitempty"`
+	// The client's encoding of what it decoded from `stored`.
+	Encoded       []byte `protobuf:"bytes,2,opt,name=encoded,proto3" json:"encoded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RewriteRequest_Source) Reset() {
+	*x = RewriteRequest_Source{}
+	mi := &file_merganser_v1_kv_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RewriteRequest_Source) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RewriteRequest_Source) ProtoMessage() {}
+
+func (x *RewriteRequest_Source) ProtoReflect() protoreflect.Message {
+	mi := &file_merganser_v1_kv_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RewriteRequest_Source.ProtoReflect.Descriptor instead.
+func (*RewriteRequest_Source) Descriptor() ([]byte, []int) {
+	return file_merganser_v1_kv_proto_rawDescGZIP(), []int{18, 0}
+}
+
+func (x *RewriteRequest_Source) GetStored() []byte {
+	if x != nil {
+		return x.Stored
+	}
+	return nil
+}
+
+func (x *RewriteRequest_Source) GetEncoded() []byte {
+	if x != nil {
+		return x.Encoded
+	}
+	return nil
 }
 
 var File_merganser_v1_kv_proto protoreflect.FileDescriptor
@@ -7323,7 +7509,18 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x12FORMAT_MERGE_PATCH\x10\x01\x12\x15\n" +
 	"\x11FORMAT_JSON_PATCH\x10\x02B\a\n" +
 	"\x05_baseB\t\n" +
-	"\a_ttl_ms\"\x95\x03\n" +
+	"\a_ttl_ms\"\x8f\x02\n" +
+	"\x0eRewriteRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12=\n" +
+	"\asources\x18\x02 \x03(\v2#.merganser.v1.RewriteRequest.SourceR\asources\x12\x16\n" +
+	"\x06edited\x18\x03 \x01(\fR\x06edited\x12%\n" +
+	"\x0eomitted_fields\x18\x04 \x03(\tR\romittedFields\x12'\n" +
+	"\x0fomitted_objects\x18\x05 \x03(\tR\x0eomittedObjects\x1a:\n" +
+	"\x06Source\x12\x16\n" +
+	"\x06stored\x18\x01 \x01(\fR\x06stored\x12\x18\n" +
+	"\aencoded\x18\x02 \x01(\fR\aencoded\"$\n" +
+	"\fRewriteReply\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\"\x95\x03\n" +
 	"\rDeleteRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
@@ -7732,13 +7929,14 @@ const file_merganser_v1_kv_proto_rawDesc = "" +
 	"\x05State\x12\x13\n" +
 	"\x0fSTATE_NOT_FOUND\x10\x00\x12\x0f\n" +
 	"\vSTATE_FOUND\x10\x01\x12\x11\n" +
-	"\rSTATE_DELETED\x10\x022\xda\a\n" +
+	"\rSTATE_DELETED\x10\x022\x9f\b\n" +
 	"\x02Kv\x127\n" +
 	"\x03Now\x12\x18.merganser.v1.NowRequest\x1a\x16.merganser.v1.NowReply\x127\n" +
 	"\x03Get\x12\x18.merganser.v1.GetRequest\x1a\x16.merganser.v1.GetReply\x12?\n" +
 	"\tGetStream\x12\x18.merganser.v1.GetRequest\x1a\x16.merganser.v1.GetFrame0\x01\x129\n" +
 	"\x03Put\x12\x18.merganser.v1.PutRequest\x1a\x18.merganser.v1.WriteReply\x12=\n" +
-	"\x05Patch\x12\x1a.merganser.v1.PatchRequest\x1a\x18.merganser.v1.WriteReply\x12?\n" +
+	"\x05Patch\x12\x1a.merganser.v1.PatchRequest\x1a\x18.merganser.v1.WriteReply\x12C\n" +
+	"\aRewrite\x12\x1c.merganser.v1.RewriteRequest\x1a\x1a.merganser.v1.RewriteReply\x12?\n" +
 	"\x06Delete\x12\x1b.merganser.v1.DeleteRequest\x1a\x18.merganser.v1.WriteReply\x12=\n" +
 	"\x05Apply\x12\x1a.merganser.v1.ApplyRequest\x1a\x18.merganser.v1.WriteReply\x12=\n" +
 	"\x05Query\x12\x1a.merganser.v1.QueryRequest\x1a\x18.merganser.v1.QueryReply\x12:\n" +
@@ -7766,94 +7964,97 @@ func file_merganser_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_merganser_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_merganser_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_merganser_v1_kv_proto_goTypes = []any{
-	(Want)(0),                  // 0: merganser.v1.Want
-	(State)(0),                 // 1: merganser.v1.State
-	(Quorum_Level)(0),          // 2: merganser.v1.Quorum.Level
-	(Quorum_Strictness)(0),     // 3: merganser.v1.Quorum.Strictness
-	(Resolution_Kind)(0),       // 4: merganser.v1.Resolution.Kind
-	(PutRequest_UpdateRun)(0),  // 5: merganser.v1.PutRequest.UpdateRun
-	(PatchRequest_Format)(0),   // 6: merganser.v1.PatchRequest.Format
-	(ScanRequest_Show)(0),      // 7: merganser.v1.ScanRequest.Show
-	(OutcomeReply_Effect)(0),   // 8: merganser.v1.OutcomeReply.Effect
-	(Problem_Effect)(0),        // 9: merganser.v1.Problem.Effect
-	(Problem_Retry)(0),         // 10: merganser.v1.Problem.Retry
-	(Uncertain_Cause)(0),       // 11: merganser.v1.Uncertain.Cause
-	(InvalidContext_Reason)(0), // 12: merganser.v1.InvalidContext.Reason
-	(Unresolved_Cause)(0),      // 13: merganser.v1.Unresolved.Cause
-	(*Moment)(nil),             // 14: merganser.v1.Moment
-	(*NowRequest)(nil),         // 15: merganser.v1.NowRequest
-	(*NowReply)(nil),           // 16: merganser.v1.NowReply
-	(*Quorum)(nil),             // 17: merganser.v1.Quorum
-	(*GetRequest)(nil),         // 18: merganser.v1.GetRequest
-	(*Session)(nil),            // 19: merganser.v1.Session
-	(*Dot)(nil),                // 20: merganser.v1.Dot
-	(*Stamp)(nil),              // 21: merganser.v1.Stamp
-	(*Sibling)(nil),            // 22: merganser.v1.Sibling
-	(*Receipt)(nil),            // 23: merganser.v1.Receipt
-	(*Resolution)(nil),         // 24: merganser.v1.Resolution
-	(*MergeReport)(nil),        // 25: merganser.v1.MergeReport
-	(*Acks)(nil),               // 26: merganser.v1.Acks
-	(*Thin)(nil),               // 27: merganser.v1.Thin
-	(*GetReply)(nil),           // 28: merganser.v1.GetReply
-	(*GetFrame)(nil),           // 29: merganser.v1.GetFrame
-	(*PutRequest)(nil),         // 30: merganser.v1.PutRequest
-	(*PatchRequest)(nil),       // 31: merganser.v1.PatchRequest
-	(*DeleteRequest)(nil),      // 32: merganser.v1.DeleteRequest
-	(*ApplyRequest)(nil),       // 33: merganser.v1.ApplyRequest
-	(*QueryRequest)(nil),       // 34: merganser.v1.QueryRequest
-	(*QueryReply)(nil),         // 35: merganser.v1.QueryReply
-	(*ScanRequest)(nil),        // 36: merganser.v1.ScanRequest
-	(*ScanReply)(nil),          // 37: merganser.v1.ScanReply
-	(*Counts)(nil),             // 38: merganser.v1.Counts
-	(*ScanItem)(nil),           // 39: merganser.v1.ScanItem
-	(*WatchRequest)(nil),       // 40: merganser.v1.WatchRequest
-	(*WatchReply)(nil),         // 41: merganser.v1.WatchReply
-	(*ItemDelta)(nil),          // 42: merganser.v1.ItemDelta
-	(*ChangesRequest)(nil),     // 43: merganser.v1.ChangesRequest
-	(*ChangesReply)(nil),       // 44: merganser.v1.ChangesReply
-	(*WriteReply)(nil),         // 45: merganser.v1.WriteReply
-	(*QueryAnswer)(nil),        // 46: merganser.v1.QueryAnswer
-	(*WriteMerge)(nil),         // 47: merganser.v1.WriteMerge
-	(*OutcomeRequest)(nil),     // 48: merganser.v1.OutcomeRequest
-	(*OutcomeReply)(nil),       // 49: merganser.v1.OutcomeReply
-	(*BatchGetRequest)(nil),    // 50: merganser.v1.BatchGetRequest
-	(*BatchGetReply)(nil),      // 51: merganser.v1.BatchGetReply
-	(*GetOutcome)(nil),         // 52: merganser.v1.GetOutcome
-	(*BatchWriteRequest)(nil),  // 53: merganser.v1.BatchWriteRequest
-	(*WriteItem)(nil),          // 54: merganser.v1.WriteItem
-	(*BatchWriteReply)(nil),    // 55: merganser.v1.BatchWriteReply
-	(*WriteOutcome)(nil),       // 56: merganser.v1.WriteOutcome
-	(*PipelineRequest)(nil),    // 57: merganser.v1.PipelineRequest
-	(*PipelineReply)(nil),      // 58: merganser.v1.PipelineReply
-	(*Problem)(nil),            // 59: merganser.v1.Problem
-	(*NotEnoughReplicas)(nil),  // 60: merganser.v1.NotEnoughReplicas
-	(*Uncertain)(nil),          // 61: merganser.v1.Uncertain
-	(*RequestIdReused)(nil),    // 62: merganser.v1.RequestIdReused
-	(*MissingRight)(nil),       // 63: merganser.v1.MissingRight
-	(*Conflict)(nil),           // 64: merganser.v1.Conflict
-	(*LimitReached)(nil),       // 65: merganser.v1.LimitReached
-	(*SiblingLimit)(nil),       // 66: merganser.v1.SiblingLimit
-	(*OperandLimit)(nil),       // 67: merganser.v1.OperandLimit
-	(*Stale)(nil),              // 68: merganser.v1.Stale
-	(*Changed)(nil),            // 69: merganser.v1.Changed
-	(*DiskFull)(nil),           // 70: merganser.v1.DiskFull
-	(*NotServing)(nil),         // 71: merganser.v1.NotServing
-	(*TooLarge)(nil),           // 72: merganser.v1.TooLarge
-	(*InvalidValue)(nil),       // 73: merganser.v1.InvalidValue
-	(*ContextRequired)(nil),    // 74: merganser.v1.ContextRequired
-	(*BaseNeeded)(nil),         // 75: merganser.v1.BaseNeeded
-	(*InvalidContext)(nil),     // 76: merganser.v1.InvalidContext
-	(*UnknownKeyspace)(nil),    // 77: merganser.v1.UnknownKeyspace
-	(*Overloaded)(nil),         // 78: merganser.v1.Overloaded
-	(*KeyTooHot)(nil),          // 79: merganser.v1.KeyTooHot
-	(*Late)(nil),               // 80: merganser.v1.Late
-	(*InvalidArgument)(nil),    // 81: merganser.v1.InvalidArgument
-	(*Unresolved)(nil),         // 82: merganser.v1.Unresolved
-	(*ClockSkew)(nil),          // 83: merganser.v1.ClockSkew
-	(*GetFrame_Chunk)(nil),     // 84: merganser.v1.GetFrame.Chunk
-	(Durability)(0),            // 85: merganser.v1.Durability
+	(Want)(0),                     // 0: merganser.v1.Want
+	(State)(0),                    // 1: merganser.v1.State
+	(Quorum_Level)(0),             // 2: merganser.v1.Quorum.Level
+	(Quorum_Strictness)(0),        // 3: merganser.v1.Quorum.Strictness
+	(Resolution_Kind)(0),          // 4: merganser.v1.Resolution.Kind
+	(PutRequest_UpdateRun)(0),     // 5: merganser.v1.PutRequest.UpdateRun
+	(PatchRequest_Format)(0),      // 6: merganser.v1.PatchRequest.Format
+	(ScanRequest_Show)(0),         // 7: merganser.v1.ScanRequest.Show
+	(OutcomeReply_Effect)(0),      // 8: merganser.v1.OutcomeReply.Effect
+	(Problem_Effect)(0),           // 9: merganser.v1.Problem.Effect
+	(Problem_Retry)(0),            // 10: merganser.v1.Problem.Retry
+	(Uncertain_Cause)(0),          // 11: merganser.v1.Uncertain.Cause
+	(InvalidContext_Reason)(0),    // 12: merganser.v1.InvalidContext.Reason
+	(Unresolved_Cause)(0),         // 13: merganser.v1.Unresolved.Cause
+	(*Moment)(nil),                // 14: merganser.v1.Moment
+	(*NowRequest)(nil),            // 15: merganser.v1.NowRequest
+	(*NowReply)(nil),              // 16: merganser.v1.NowReply
+	(*Quorum)(nil),                // 17: merganser.v1.Quorum
+	(*GetRequest)(nil),            // 18: merganser.v1.GetRequest
+	(*Session)(nil),               // 19: merganser.v1.Session
+	(*Dot)(nil),                   // 20: merganser.v1.Dot
+	(*Stamp)(nil),                 // 21: merganser.v1.Stamp
+	(*Sibling)(nil),               // 22: merganser.v1.Sibling
+	(*Receipt)(nil),               // 23: merganser.v1.Receipt
+	(*Resolution)(nil),            // 24: merganser.v1.Resolution
+	(*MergeReport)(nil),           // 25: merganser.v1.MergeReport
+	(*Acks)(nil),                  // 26: merganser.v1.Acks
+	(*Thin)(nil),                  // 27: merganser.v1.Thin
+	(*GetReply)(nil),              // 28: merganser.v1.GetReply
+	(*GetFrame)(nil),              // 29: merganser.v1.GetFrame
+	(*PutRequest)(nil),            // 30: merganser.v1.PutRequest
+	(*PatchRequest)(nil),          // 31: merganser.v1.PatchRequest
+	(*RewriteRequest)(nil),        // 32: merganser.v1.RewriteRequest
+	(*RewriteReply)(nil),          // 33: merganser.v1.RewriteReply
+	(*DeleteRequest)(nil),         // 34: merganser.v1.DeleteRequest
+	(*ApplyRequest)(nil),          // 35: merganser.v1.ApplyRequest
+	(*QueryRequest)(nil),          // 36: merganser.v1.QueryRequest
+	(*QueryReply)(nil),            // 37: merganser.v1.QueryReply
+	(*ScanRequest)(nil),           // 38: merganser.v1.ScanRequest
+	(*ScanReply)(nil),             // 39: merganser.v1.ScanReply
+	(*Counts)(nil),                // 40: merganser.v1.Counts
+	(*ScanItem)(nil),              // 41: merganser.v1.ScanItem
+	(*WatchRequest)(nil),          // 42: merganser.v1.WatchRequest
+	(*WatchReply)(nil),            // 43: merganser.v1.WatchReply
+	(*ItemDelta)(nil),             // 44: merganser.v1.ItemDelta
+	(*ChangesRequest)(nil),        // 45: merganser.v1.ChangesRequest
+	(*ChangesReply)(nil),          // 46: merganser.v1.ChangesReply
+	(*WriteReply)(nil),            // 47: merganser.v1.WriteReply
+	(*QueryAnswer)(nil),           // 48: merganser.v1.QueryAnswer
+	(*WriteMerge)(nil),            // 49: merganser.v1.WriteMerge
+	(*OutcomeRequest)(nil),        // 50: merganser.v1.OutcomeRequest
+	(*OutcomeReply)(nil),          // 51: merganser.v1.OutcomeReply
+	(*BatchGetRequest)(nil),       // 52: merganser.v1.BatchGetRequest
+	(*BatchGetReply)(nil),         // 53: merganser.v1.BatchGetReply
+	(*GetOutcome)(nil),            // 54: merganser.v1.GetOutcome
+	(*BatchWriteRequest)(nil),     // 55: merganser.v1.BatchWriteRequest
+	(*WriteItem)(nil),             // 56: merganser.v1.WriteItem
+	(*BatchWriteReply)(nil),       // 57: merganser.v1.BatchWriteReply
+	(*WriteOutcome)(nil),          // 58: merganser.v1.WriteOutcome
+	(*PipelineRequest)(nil),       // 59: merganser.v1.PipelineRequest
+	(*PipelineReply)(nil),         // 60: merganser.v1.PipelineReply
+	(*Problem)(nil),               // 61: merganser.v1.Problem
+	(*NotEnoughReplicas)(nil),     // 62: merganser.v1.NotEnoughReplicas
+	(*Uncertain)(nil),             // 63: merganser.v1.Uncertain
+	(*RequestIdReused)(nil),       // 64: merganser.v1.RequestIdReused
+	(*MissingRight)(nil),          // 65: merganser.v1.MissingRight
+	(*Conflict)(nil),              // 66: merganser.v1.Conflict
+	(*LimitReached)(nil),          // 67: merganser.v1.LimitReached
+	(*SiblingLimit)(nil),          // 68: merganser.v1.SiblingLimit
+	(*OperandLimit)(nil),          // 69: merganser.v1.OperandLimit
+	(*Stale)(nil),                 // 70: merganser.v1.Stale
+	(*Changed)(nil),               // 71: merganser.v1.Changed
+	(*DiskFull)(nil),              // 72: merganser.v1.DiskFull
+	(*NotServing)(nil),            // 73: merganser.v1.NotServing
+	(*TooLarge)(nil),              // 74: merganser.v1.TooLarge
+	(*InvalidValue)(nil),          // 75: merganser.v1.InvalidValue
+	(*ContextRequired)(nil),       // 76: merganser.v1.ContextRequired
+	(*BaseNeeded)(nil),            // 77: merganser.v1.BaseNeeded
+	(*InvalidContext)(nil),        // 78: merganser.v1.InvalidContext
+	(*UnknownKeyspace)(nil),       // 79: merganser.v1.UnknownKeyspace
+	(*Overloaded)(nil),            // 80: merganser.v1.Overloaded
+	(*KeyTooHot)(nil),             // 81: merganser.v1.KeyTooHot
+	(*Late)(nil),                  // 82: merganser.v1.Late
+	(*InvalidArgument)(nil),       // 83: merganser.v1.InvalidArgument
+	(*Unresolved)(nil),            // 84: merganser.v1.Unresolved
+	(*ClockSkew)(nil),             // 85: merganser.v1.ClockSkew
+	(*GetFrame_Chunk)(nil),        // 86: merganser.v1.GetFrame.Chunk
+	(*RewriteRequest_Source)(nil), // 87: merganser.v1.RewriteRequest.Source
+	(Durability)(0),               // 88: merganser.v1.Durability
 }
 var file_merganser_v1_kv_proto_depIdxs = []int32{
 	14,  // 0: merganser.v1.NowReply.moment:type_name -> merganser.v1.Moment
@@ -7875,7 +8076,7 @@ var file_merganser_v1_kv_proto_depIdxs = []int32{
 	24,  // 16: merganser.v1.GetReply.resolution:type_name -> merganser.v1.Resolution
 	26,  // 17: merganser.v1.GetReply.acks:type_name -> merganser.v1.Acks
 	28,  // 18: merganser.v1.GetFrame.header:type_name -> merganser.v1.GetReply
-	84,  // 19: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
+	86,  // 19: merganser.v1.GetFrame.chunk:type_name -> merganser.v1.GetFrame.Chunk
 	17,  // 20: merganser.v1.PutRequest.write:type_name -> merganser.v1.Quorum
 	14,  // 21: merganser.v1.PutRequest.until:type_name -> merganser.v1.Moment
 	5,   // 22: merganser.v1.PutRequest.update_run:type_name -> merganser.v1.PutRequest.UpdateRun
@@ -7883,129 +8084,132 @@ var file_merganser_v1_kv_proto_depIdxs = []int32{
 	17,  // 24: merganser.v1.PatchRequest.write:type_name -> merganser.v1.Quorum
 	14,  // 25: merganser.v1.PatchRequest.until:type_name -> merganser.v1.Moment
 	19,  // 26: merganser.v1.PatchRequest.session:type_name -> merganser.v1.Session
-	17,  // 27: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
-	14,  // 28: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
-	17,  // 29: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
-	14,  // 30: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
-	20,  // 31: merganser.v1.ApplyRequest.observed:type_name -> merganser.v1.Dot
-	17,  // 32: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
-	19,  // 33: merganser.v1.QueryRequest.session:type_name -> merganser.v1.Session
-	1,   // 34: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
-	26,  // 35: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
-	24,  // 36: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
-	7,   // 37: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
-	17,  // 38: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
-	39,  // 39: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
-	38,  // 40: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
-	28,  // 41: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
-	59,  // 42: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
-	17,  // 43: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
-	39,  // 44: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
-	42,  // 45: merganser.v1.WatchReply.item_delta:type_name -> merganser.v1.ItemDelta
-	39,  // 46: merganser.v1.ChangesReply.items:type_name -> merganser.v1.ScanItem
-	20,  // 47: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
-	26,  // 48: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
-	85,  // 49: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
-	47,  // 50: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
-	46,  // 51: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
-	1,   // 52: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
-	25,  // 53: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
-	20,  // 54: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
-	17,  // 55: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
-	8,   // 56: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
-	20,  // 57: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
-	26,  // 58: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
-	18,  // 59: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
-	52,  // 60: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
-	28,  // 61: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
-	59,  // 62: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
-	54,  // 63: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
-	30,  // 64: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
-	32,  // 65: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
-	33,  // 66: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
-	56,  // 67: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
-	45,  // 68: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
-	59,  // 69: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
-	18,  // 70: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
-	30,  // 71: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
-	32,  // 72: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
-	33,  // 73: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
-	34,  // 74: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
-	36,  // 75: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
-	48,  // 76: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
-	28,  // 77: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
-	45,  // 78: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
-	35,  // 79: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
-	59,  // 80: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
-	37,  // 81: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
-	49,  // 82: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
-	60,  // 83: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
-	61,  // 84: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
-	66,  // 85: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
-	72,  // 86: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
-	73,  // 87: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
-	74,  // 88: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
-	76,  // 89: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
-	77,  // 90: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
-	78,  // 91: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
-	81,  // 92: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
-	82,  // 93: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
-	83,  // 94: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
-	79,  // 95: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
-	80,  // 96: merganser.v1.Problem.late:type_name -> merganser.v1.Late
-	62,  // 97: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
-	67,  // 98: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
-	68,  // 99: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
-	70,  // 100: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
-	71,  // 101: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
-	69,  // 102: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
-	75,  // 103: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
-	64,  // 104: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
-	65,  // 105: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
-	63,  // 106: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
-	9,   // 107: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
-	10,  // 108: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
-	20,  // 109: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
-	26,  // 110: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
-	11,  // 111: merganser.v1.Uncertain.cause:type_name -> merganser.v1.Uncertain.Cause
-	20,  // 112: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
-	12,  // 113: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
-	13,  // 114: merganser.v1.Unresolved.cause:type_name -> merganser.v1.Unresolved.Cause
-	15,  // 115: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
-	18,  // 116: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
-	18,  // 117: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
-	30,  // 118: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
-	31,  // 119: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
-	32,  // 120: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
-	33,  // 121: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
-	34,  // 122: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
-	36,  // 123: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
-	40,  // 124: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
-	43,  // 125: merganser.v1.Kv.Changes:input_type -> merganser.v1.ChangesRequest
-	48,  // 126: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
-	50,  // 127: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
-	53,  // 128: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
-	57,  // 129: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
-	16,  // 130: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
-	28,  // 131: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
-	29,  // 132: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
-	45,  // 133: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
-	45,  // 134: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
-	45,  // 135: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
-	45,  // 136: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
-	35,  // 137: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
-	37,  // 138: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
-	41,  // 139: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
-	44,  // 140: merganser.v1.Kv.Changes:output_type -> merganser.v1.ChangesReply
-	49,  // 141: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
-	51,  // 142: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
-	55,  // 143: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
-	58,  // 144: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
-	130, // [130:145] is the sub-list for method output_type
-	115, // [115:130] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	87,  // 27: merganser.v1.RewriteRequest.sources:type_name -> merganser.v1.RewriteRequest.Source
+	17,  // 28: merganser.v1.DeleteRequest.write:type_name -> merganser.v1.Quorum
+	14,  // 29: merganser.v1.DeleteRequest.until:type_name -> merganser.v1.Moment
+	17,  // 30: merganser.v1.ApplyRequest.write:type_name -> merganser.v1.Quorum
+	14,  // 31: merganser.v1.ApplyRequest.until:type_name -> merganser.v1.Moment
+	20,  // 32: merganser.v1.ApplyRequest.observed:type_name -> merganser.v1.Dot
+	17,  // 33: merganser.v1.QueryRequest.read:type_name -> merganser.v1.Quorum
+	19,  // 34: merganser.v1.QueryRequest.session:type_name -> merganser.v1.Session
+	1,   // 35: merganser.v1.QueryReply.state:type_name -> merganser.v1.State
+	26,  // 36: merganser.v1.QueryReply.acks:type_name -> merganser.v1.Acks
+	24,  // 37: merganser.v1.QueryReply.resolution:type_name -> merganser.v1.Resolution
+	7,   // 38: merganser.v1.ScanRequest.show:type_name -> merganser.v1.ScanRequest.Show
+	17,  // 39: merganser.v1.ScanRequest.read:type_name -> merganser.v1.Quorum
+	41,  // 40: merganser.v1.ScanReply.items:type_name -> merganser.v1.ScanItem
+	40,  // 41: merganser.v1.ScanReply.counts:type_name -> merganser.v1.Counts
+	28,  // 42: merganser.v1.ScanItem.reply:type_name -> merganser.v1.GetReply
+	61,  // 43: merganser.v1.ScanItem.problem:type_name -> merganser.v1.Problem
+	17,  // 44: merganser.v1.WatchRequest.read:type_name -> merganser.v1.Quorum
+	41,  // 45: merganser.v1.WatchReply.items:type_name -> merganser.v1.ScanItem
+	44,  // 46: merganser.v1.WatchReply.item_delta:type_name -> merganser.v1.ItemDelta
+	41,  // 47: merganser.v1.ChangesReply.items:type_name -> merganser.v1.ScanItem
+	20,  // 48: merganser.v1.WriteReply.dot:type_name -> merganser.v1.Dot
+	26,  // 49: merganser.v1.WriteReply.acks:type_name -> merganser.v1.Acks
+	88,  // 50: merganser.v1.WriteReply.durability:type_name -> merganser.v1.Durability
+	49,  // 51: merganser.v1.WriteReply.merge:type_name -> merganser.v1.WriteMerge
+	48,  // 52: merganser.v1.WriteReply.answer:type_name -> merganser.v1.QueryAnswer
+	1,   // 53: merganser.v1.QueryAnswer.state:type_name -> merganser.v1.State
+	25,  // 54: merganser.v1.WriteMerge.report:type_name -> merganser.v1.MergeReport
+	20,  // 55: merganser.v1.OutcomeRequest.dot:type_name -> merganser.v1.Dot
+	17,  // 56: merganser.v1.OutcomeRequest.read:type_name -> merganser.v1.Quorum
+	8,   // 57: merganser.v1.OutcomeReply.effect:type_name -> merganser.v1.OutcomeReply.Effect
+	20,  // 58: merganser.v1.OutcomeReply.dot:type_name -> merganser.v1.Dot
+	26,  // 59: merganser.v1.OutcomeReply.acks:type_name -> merganser.v1.Acks
+	18,  // 60: merganser.v1.BatchGetRequest.items:type_name -> merganser.v1.GetRequest
+	54,  // 61: merganser.v1.BatchGetReply.items:type_name -> merganser.v1.GetOutcome
+	28,  // 62: merganser.v1.GetOutcome.reply:type_name -> merganser.v1.GetReply
+	61,  // 63: merganser.v1.GetOutcome.problem:type_name -> merganser.v1.Problem
+	56,  // 64: merganser.v1.BatchWriteRequest.items:type_name -> merganser.v1.WriteItem
+	30,  // 65: merganser.v1.WriteItem.put:type_name -> merganser.v1.PutRequest
+	34,  // 66: merganser.v1.WriteItem.delete:type_name -> merganser.v1.DeleteRequest
+	35,  // 67: merganser.v1.WriteItem.apply:type_name -> merganser.v1.ApplyRequest
+	58,  // 68: merganser.v1.BatchWriteReply.items:type_name -> merganser.v1.WriteOutcome
+	47,  // 69: merganser.v1.WriteOutcome.reply:type_name -> merganser.v1.WriteReply
+	61,  // 70: merganser.v1.WriteOutcome.problem:type_name -> merganser.v1.Problem
+	18,  // 71: merganser.v1.PipelineRequest.get:type_name -> merganser.v1.GetRequest
+	30,  // 72: merganser.v1.PipelineRequest.put:type_name -> merganser.v1.PutRequest
+	34,  // 73: merganser.v1.PipelineRequest.delete:type_name -> merganser.v1.DeleteRequest
+	35,  // 74: merganser.v1.PipelineRequest.apply:type_name -> merganser.v1.ApplyRequest
+	36,  // 75: merganser.v1.PipelineRequest.query:type_name -> merganser.v1.QueryRequest
+	38,  // 76: merganser.v1.PipelineRequest.scan:type_name -> merganser.v1.ScanRequest
+	50,  // 77: merganser.v1.PipelineRequest.get_outcome:type_name -> merganser.v1.OutcomeRequest
+	28,  // 78: merganser.v1.PipelineReply.get:type_name -> merganser.v1.GetReply
+	47,  // 79: merganser.v1.PipelineReply.write:type_name -> merganser.v1.WriteReply
+	37,  // 80: merganser.v1.PipelineReply.query:type_name -> merganser.v1.QueryReply
+	61,  // 81: merganser.v1.PipelineReply.problem:type_name -> merganser.v1.Problem
+	39,  // 82: merganser.v1.PipelineReply.scan:type_name -> merganser.v1.ScanReply
+	51,  // 83: merganser.v1.PipelineReply.get_outcome:type_name -> merganser.v1.OutcomeReply
+	62,  // 84: merganser.v1.Problem.not_enough_replicas:type_name -> merganser.v1.NotEnoughReplicas
+	63,  // 85: merganser.v1.Problem.uncertain:type_name -> merganser.v1.Uncertain
+	68,  // 86: merganser.v1.Problem.sibling_limit:type_name -> merganser.v1.SiblingLimit
+	74,  // 87: merganser.v1.Problem.too_large:type_name -> merganser.v1.TooLarge
+	75,  // 88: merganser.v1.Problem.invalid_value:type_name -> merganser.v1.InvalidValue
+	76,  // 89: merganser.v1.Problem.context_required:type_name -> merganser.v1.ContextRequired
+	78,  // 90: merganser.v1.Problem.invalid_context:type_name -> merganser.v1.InvalidContext
+	79,  // 91: merganser.v1.Problem.unknown_keyspace:type_name -> merganser.v1.UnknownKeyspace
+	80,  // 92: merganser.v1.Problem.overloaded:type_name -> merganser.v1.Overloaded
+	83,  // 93: merganser.v1.Problem.invalid_argument:type_name -> merganser.v1.InvalidArgument
+	84,  // 94: merganser.v1.Problem.unresolved:type_name -> merganser.v1.Unresolved
+	85,  // 95: merganser.v1.Problem.clock_skew:type_name -> merganser.v1.ClockSkew
+	81,  // 96: merganser.v1.Problem.key_too_hot:type_name -> merganser.v1.KeyTooHot
+	82,  // 97: merganser.v1.Problem.late:type_name -> merganser.v1.Late
+	64,  // 98: merganser.v1.Problem.request_id_reused:type_name -> merganser.v1.RequestIdReused
+	69,  // 99: merganser.v1.Problem.operand_limit:type_name -> merganser.v1.OperandLimit
+	70,  // 100: merganser.v1.Problem.stale:type_name -> merganser.v1.Stale
+	72,  // 101: merganser.v1.Problem.disk_full:type_name -> merganser.v1.DiskFull
+	73,  // 102: merganser.v1.Problem.not_serving:type_name -> merganser.v1.NotServing
+	71,  // 103: merganser.v1.Problem.changed:type_name -> merganser.v1.Changed
+	77,  // 104: merganser.v1.Problem.base_needed:type_name -> merganser.v1.BaseNeeded
+	66,  // 105: merganser.v1.Problem.conflict:type_name -> merganser.v1.Conflict
+	67,  // 106: merganser.v1.Problem.limit_reached:type_name -> merganser.v1.LimitReached
+	65,  // 107: merganser.v1.Problem.missing_right:type_name -> merganser.v1.MissingRight
+	9,   // 108: merganser.v1.Problem.effect:type_name -> merganser.v1.Problem.Effect
+	10,  // 109: merganser.v1.Problem.retry:type_name -> merganser.v1.Problem.Retry
+	20,  // 110: merganser.v1.Uncertain.dot:type_name -> merganser.v1.Dot
+	26,  // 111: merganser.v1.Uncertain.acks:type_name -> merganser.v1.Acks
+	11,  // 112: merganser.v1.Uncertain.cause:type_name -> merganser.v1.Uncertain.Cause
+	20,  // 113: merganser.v1.Stale.missing:type_name -> merganser.v1.Dot
+	12,  // 114: merganser.v1.InvalidContext.reason:type_name -> merganser.v1.InvalidContext.Reason
+	13,  // 115: merganser.v1.Unresolved.cause:type_name -> merganser.v1.Unresolved.Cause
+	15,  // 116: merganser.v1.Kv.Now:input_type -> merganser.v1.NowRequest
+	18,  // 117: merganser.v1.Kv.Get:input_type -> merganser.v1.GetRequest
+	18,  // 118: merganser.v1.Kv.GetStream:input_type -> merganser.v1.GetRequest
+	30,  // 119: merganser.v1.Kv.Put:input_type -> merganser.v1.PutRequest
+	31,  // 120: merganser.v1.Kv.Patch:input_type -> merganser.v1.PatchRequest
+	32,  // 121: merganser.v1.Kv.Rewrite:input_type -> merganser.v1.RewriteRequest
+	34,  // 122: merganser.v1.Kv.Delete:input_type -> merganser.v1.DeleteRequest
+	35,  // 123: merganser.v1.Kv.Apply:input_type -> merganser.v1.ApplyRequest
+	36,  // 124: merganser.v1.Kv.Query:input_type -> merganser.v1.QueryRequest
+	38,  // 125: merganser.v1.Kv.Scan:input_type -> merganser.v1.ScanRequest
+	42,  // 126: merganser.v1.Kv.Watch:input_type -> merganser.v1.WatchRequest
+	45,  // 127: merganser.v1.Kv.Changes:input_type -> merganser.v1.ChangesRequest
+	50,  // 128: merganser.v1.Kv.GetOutcome:input_type -> merganser.v1.OutcomeRequest
+	52,  // 129: merganser.v1.Kv.BatchGet:input_type -> merganser.v1.BatchGetRequest
+	55,  // 130: merganser.v1.Kv.BatchWrite:input_type -> merganser.v1.BatchWriteRequest
+	59,  // 131: merganser.v1.Kv.Pipeline:input_type -> merganser.v1.PipelineRequest
+	16,  // 132: merganser.v1.Kv.Now:output_type -> merganser.v1.NowReply
+	28,  // 133: merganser.v1.Kv.Get:output_type -> merganser.v1.GetReply
+	29,  // 134: merganser.v1.Kv.GetStream:output_type -> merganser.v1.GetFrame
+	47,  // 135: merganser.v1.Kv.Put:output_type -> merganser.v1.WriteReply
+	47,  // 136: merganser.v1.Kv.Patch:output_type -> merganser.v1.WriteReply
+	33,  // 137: merganser.v1.Kv.Rewrite:output_type -> merganser.v1.RewriteReply
+	47,  // 138: merganser.v1.Kv.Delete:output_type -> merganser.v1.WriteReply
+	47,  // 139: merganser.v1.Kv.Apply:output_type -> merganser.v1.WriteReply
+	37,  // 140: merganser.v1.Kv.Query:output_type -> merganser.v1.QueryReply
+	39,  // 141: merganser.v1.Kv.Scan:output_type -> merganser.v1.ScanReply
+	43,  // 142: merganser.v1.Kv.Watch:output_type -> merganser.v1.WatchReply
+	46,  // 143: merganser.v1.Kv.Changes:output_type -> merganser.v1.ChangesReply
+	51,  // 144: merganser.v1.Kv.GetOutcome:output_type -> merganser.v1.OutcomeReply
+	53,  // 145: merganser.v1.Kv.BatchGet:output_type -> merganser.v1.BatchGetReply
+	57,  // 146: merganser.v1.Kv.BatchWrite:output_type -> merganser.v1.BatchWriteReply
+	60,  // 147: merganser.v1.Kv.Pipeline:output_type -> merganser.v1.PipelineReply
+	132, // [132:148] is the sub-list for method output_type
+	116, // [116:132] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_merganser_v1_kv_proto_init() }
@@ -8028,34 +8232,34 @@ func file_merganser_v1_kv_proto_init() {
 	}
 	file_merganser_v1_kv_proto_msgTypes[16].OneofWrappers = []any{}
 	file_merganser_v1_kv_proto_msgTypes[17].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[19].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[22].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[25].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[21].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[24].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[27].OneofWrappers = []any{
 		(*ScanItem_Reply)(nil),
 		(*ScanItem_Problem)(nil),
 		(*ScanItem_Value)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[26].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[29].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[28].OneofWrappers = []any{}
 	file_merganser_v1_kv_proto_msgTypes[31].OneofWrappers = []any{}
-	file_merganser_v1_kv_proto_msgTypes[34].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[33].OneofWrappers = []any{}
+	file_merganser_v1_kv_proto_msgTypes[36].OneofWrappers = []any{
 		(*OutcomeRequest_RequestId)(nil),
 		(*OutcomeRequest_Dot)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[38].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[40].OneofWrappers = []any{
 		(*GetOutcome_Reply)(nil),
 		(*GetOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[40].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[42].OneofWrappers = []any{
 		(*WriteItem_Put)(nil),
 		(*WriteItem_Delete)(nil),
 		(*WriteItem_Apply)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[42].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[44].OneofWrappers = []any{
 		(*WriteOutcome_Reply)(nil),
 		(*WriteOutcome_Problem)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[43].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[45].OneofWrappers = []any{
 		(*PipelineRequest_Get)(nil),
 		(*PipelineRequest_Put)(nil),
 		(*PipelineRequest_Delete)(nil),
@@ -8064,7 +8268,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineRequest_Scan)(nil),
 		(*PipelineRequest_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[44].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[46].OneofWrappers = []any{
 		(*PipelineReply_Get)(nil),
 		(*PipelineReply_Write)(nil),
 		(*PipelineReply_Query)(nil),
@@ -8072,7 +8276,7 @@ func file_merganser_v1_kv_proto_init() {
 		(*PipelineReply_Scan)(nil),
 		(*PipelineReply_GetOutcome)(nil),
 	}
-	file_merganser_v1_kv_proto_msgTypes[45].OneofWrappers = []any{
+	file_merganser_v1_kv_proto_msgTypes[47].OneofWrappers = []any{
 		(*Problem_NotEnoughReplicas)(nil),
 		(*Problem_Uncertain)(nil),
 		(*Problem_SiblingLimit)(nil),
@@ -8104,7 +8308,7 @@ func file_merganser_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_merganser_v1_kv_proto_rawDesc), len(file_merganser_v1_kv_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   71,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,6 +32,7 @@ const (
 	Kv_GetStream_FullMethodName  = "/merganser.v1.Kv/GetStream"
 	Kv_Put_FullMethodName        = "/merganser.v1.Kv/Put"
 	Kv_Patch_FullMethodName      = "/merganser.v1.Kv/Patch"
+	Kv_Rewrite_FullMethodName    = "/merganser.v1.Kv/Rewrite"
 	Kv_Delete_FullMethodName     = "/merganser.v1.Kv/Delete"
 	Kv_Apply_FullMethodName      = "/merganser.v1.Kv/Apply"
 	Kv_Query_FullMethodName      = "/merganser.v1.Kv/Query"
@@ -60,6 +61,8 @@ type KvClient interface {
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*WriteReply, error)
 	// Edits a JSON document in a keyspace that merges at write.
 	Patch(ctx context.Context, in *PatchRequest, opts ...grpc.CallOption) (*WriteReply, error)
+	// Applies a client's edit to the text of a JSON document, and returns the text to put. It reads and stores nothing.
+	Rewrite(ctx context.Context, in *RewriteRequest, opts ...grpc.CallOption) (*RewriteReply, error)
 	// Deletes the versions that the context covers.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*WriteReply, error)
 	// Applies an operation to a replicated type through its plugin, such as "+5" to a counter or an add to a
@@ -150,6 +153,16 @@ func (c *kvClient) Patch(ctx context.Context, in *PatchRequest, opts ...grpc.Cal
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WriteReply)
 	err := c.cc.Invoke(ctx, Kv_Patch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) Rewrite(ctx context.Context, in *RewriteRequest, opts ...grpc.CallOption) (*RewriteReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RewriteReply)
+	err := c.cc.Invoke(ctx, Kv_Rewrite_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -275,6 +288,8 @@ type KvServer interface {
 	Put(context.Context, *PutRequest) (*WriteReply, error)
 	// Edits a JSON document in a keyspace that merges at write.
 	Patch(context.Context, *PatchRequest) (*WriteReply, error)
+	// Applies a client's edit to the text of a JSON document, and returns the text to put. It reads and stores nothing.
+	Rewrite(context.Context, *RewriteRequest) (*RewriteReply, error)
 	// Deletes the versions that the context covers.
 	Delete(context.Context, *DeleteRequest) (*WriteReply, error)
 	// Applies an operation to a replicated type through its plugin, such as "+5" to a counter or an add to a
@@ -326,6 +341,9 @@ func (UnimplementedKvServer) Put(context.Context, *PutRequest) (*WriteReply, err
 }
 func (UnimplementedKvServer) Patch(context.Context, *PatchRequest) (*WriteReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Patch not implemented")
+}
+func (UnimplementedKvServer) Rewrite(context.Context, *RewriteRequest) (*RewriteReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Rewrite not implemented")
 }
 func (UnimplementedKvServer) Delete(context.Context, *DeleteRequest) (*WriteReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
@@ -457,6 +475,24 @@ func _Kv_Patch_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KvServer).Patch(ctx, req.(*PatchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_Rewrite_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RewriteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).Rewrite(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_Rewrite_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).Rewrite(ctx, req.(*RewriteRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -652,6 +688,10 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Patch",
 			Handler:    _Kv_Patch_Handler,
+		},
+		{
+			MethodName: "Rewrite",
+			Handler:    _Kv_Rewrite_Handler,
 		},
 		{
 			MethodName: "Delete",

@@ -1,11 +1,10 @@
-package merganser
+package documents
 
 // Applies known actions both through a type and to the stored JSON itself, and compares the results.
 
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math/big"
@@ -60,6 +59,7 @@ type trial struct {
 	*rand.Rand
 	isOrdinary bool // whether its goods differ, and its actions keep to the types without a decoder
 	hasIDs     bool
+	hasCopy    bool // whether the action has copied a good, which is new content in the type's notation
 	serial     int
 	typed      *shop
 	stored     map[string]any
@@ -165,9 +165,9 @@ func distance(a, b slot) (count int) {
 	if _, isGood := first.(good); !isGood {
 		return map[bool]int{true: 1}[first != second]
 	}
-	x, y := parse(string(must(encodeJSON(first))), nil), parse(string(must(encodeJSON(second))), nil)
-	for name, member := range x.members {
-		if y.members[name].text != member.text {
+	x, y := parse[map[string]any](encode(first)), parse[map[string]any](encode(second))
+	for name, member := range x {
+		if y[name] != member {
 			count++
 		}
 	}
@@ -213,11 +213,11 @@ var ordinaryActions = map[string]action{
 	},
 	"reorder": func(r *trial) bool {
 		_, typed, stored := r.list()
-		before := string(must(encodeJSON(typed)))
+		before := string(encode(typed))
 		r.Shuffle(len(stored), func(i, j int) {
 			(*typed)[i], (*typed)[j], stored[i], stored[j] = (*typed)[j], (*typed)[i], stored[j], stored[i]
 		})
-		return before != string(must(encodeJSON(typed)))
+		return before != string(encode(typed))
 	},
 }
 
@@ -261,6 +261,7 @@ var otherActions = map[string]action{
 		from, key := r.entrySlot("a"), pick(r, "b", "c")
 		isVisible := key == "c" || distance(from, r.entrySlot(key)) > 1
 		r.entrySlot(key).set(from.get())
+		r.hasCopy = true
 		return isVisible
 	},
 }
@@ -281,7 +282,7 @@ func (r *trial) data(value any) any {
 			n := func(g any) int { return int(must(g.(map[string]any)["N"].(json.Number).Int64())) }
 			slices.SortStableFunc(sorted, func(a, b any) int { return n(a) - n(b) })
 		}
-		if at, isGood := value["At"].(string); isGood && !r.isOrdinary {
+		if at, isGood := value["At"].(string); isGood && (!r.isOrdinary || r.hasCopy) {
 			value["At"] = must(time.Parse(time.RFC3339, at)).Unix()
 			value["Note"], value["Count"] = cmp.Or(value["Note"], ""), cmp.Or[any](value["Count"], json.Number("0"))
 		}
@@ -307,13 +308,13 @@ func TestAnActionIsExactOrRefused(t *testing.T) {
 				return shops[0], nil
 			})
 			mayRefuse := !r.isOrdinary || ordinaryActions[name] == nil
-			if !isVisible || mayRefuse && errors.Is(err, ErrInvalidValue) {
+			if !isVisible || mayRefuse && isRefusal(err) {
 				continue
 			}
-			var got, want any
 			wanted := must(json.Marshal(r.stored))
-			if errors.Join(err, decodeJSON(result, &got), decodeJSON(wanted, &want)) != nil || !reflect.DeepEqual(r.data(got), r.data(want)) {
-				t.Fatalf("%s, seed %d: %s became %s (%v), want %s", name, seed, stored, result, err, wanted)
+			if err != nil || !reflect.DeepEqual(r.data(parse[any](result)), r.data(parse[any](wanted))) {
+				t.Errorf("%s, seed %d: %s became %s (%v), want %s", name, seed, stored, result, err, wanted)
+				break
 			}
 			exact++
 		}

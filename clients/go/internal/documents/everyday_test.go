@@ -1,4 +1,4 @@
-package merganser
+package documents
 
 // Edits that programs make every day, of documents as JavaScript and Python write them.
 
@@ -91,9 +91,13 @@ func TestAnEditedObjectGainsNoFieldWhenItMoves(t *testing.T) {
 func TestAnUnchangedObjectLosesNothingWhenItMoves(t *testing.T) {
 	for _, members := range []string{`"Title":"a","x":1`, `"Points":1,"x":1`, `"x":1`} {
 		stored := strings.ReplaceAll(`{"Columns":[{"ID":1,"Tasks":[@]}],"Current":{"Title":"c"},"Assigned":{"ann":@}}`, "@", "{"+members+"}")
-		checkEdit(t, stored, func(p *project) { p.Columns = []column{{1, nil}, {2, p.Columns[0].Tasks}} }, "")
+		checkEdit(t, stored, func(p *project) { p.Columns = []column{{1, nil}, {2, p.Columns[0].Tasks}} }, strings.Replace(stored, `"ID":1`, `"ID":1},{"ID":2`, 1))
 		checkEdit(t, stored, func(p *project) { p.Columns = []column{{2, p.Columns[0].Tasks}} }, "")
-		checkEdit(t, stored, func(p *project) { p.Assigned = map[string]task{"bob": p.Assigned["ann"]} }, "")
+		renamed := strings.Replace(stored, "ann", "bob", 1)
+		if members == `"x":1` {
+			renamed = "" // The type shows nothing of the task, so it may be a new one.
+		}
+		checkEdit(t, stored, func(p *project) { p.Assigned = map[string]task{"bob": p.Assigned["ann"]} }, renamed)
 		checkEdit(t, stored, func(p *project) { *p.Current, p.Assigned["ann"] = p.Assigned["ann"], *p.Current }, "")
 	}
 }

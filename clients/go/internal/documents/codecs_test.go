@@ -1,12 +1,10 @@
-package merganser
+package documents
 
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -62,16 +60,6 @@ func (b *boxed[T]) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// tidyMap has a decoder with a value receiver.
-type tidyMap map[string][]entry
-
-func (m tidyMap) UnmarshalJSON(text []byte) error {
-	var decoded holder[tidy]
-	err := json.Unmarshal(text, &decoded)
-	m["A"] = decoded.A
-	return err
-}
-
 type sortedOnEncoding []entry
 
 func (s sortedOnEncoding) MarshalJSON() ([]byte, error) {
@@ -107,9 +95,6 @@ func TestACustomDecoderIsFoundOnEveryRoute(t *testing.T) {
 	checkRoute(t, `{"A":%s}`, func(d *holder[sortedOnEncoding]) []entry { return d.A })
 	checkRoute(t, `[{"A":%s}]`, func(d *[]*tidyHolder) []entry { return (*d)[0].A })
 	checkRoute(t, `[%s]`, func(d *[1]tidy) []entry { return d[0] })
-	if !hasCodec(reflect.TypeFor[tidyMap]()) {
-		t.Error("a decoder with a value receiver is not found")
-	}
 }
 
 func TestAnArrayWithACustomDecoderIsRightOrRefused(t *testing.T) {
@@ -131,7 +116,7 @@ func TestAnArrayWithACustomDecoderIsRightOrRefused(t *testing.T) {
 		{`{"A":[{"N":-1}]}`, other, `{"A":[{"N":-1}],"T":1}`},
 		{`{"A":[ {"N":2,"x":2}, {"N":-1}, {"N":1} ]}`, other, `{"A":[ {"N":2,"x":2}, {"N":-1}, {"N":1} ],"T":1}`},
 		{`{"A":[{"N":3,"M":3},{"N":1,"M":1},{"N":4,"M":3.0}]}`, other, `{"A":[{"N":3,"M":3},{"N":1,"M":1},{"N":4,"M":3.0}],"T":1}`},
-		{`{"A":[{"N":2,"M":0.12345678901234567890},{"N":1}]}`, edit, ""},
+		{`{"A":[{"N":2,"M":0.12345678901234567890},{"N":1}]}`, edit, `{"A":[{"N":1,"M":9},{"N":2,"M":0.12345678901234567890}]}`},
 		{`{"A":[{"N":9007199254740993},{"N":9007199254740992}]}`, edit, `{"A":[{"N":9007199254740992,"M":9},{"N":9007199254740993}]}`},
 		{`{"A":[],"x":1}`, add, `{"A":[{"N":7}],"x":1}`},
 		{`{"A":[{"N":2},{"N":1}],"x":[{"y":1}]}`, edit, `{"A":[{"N":1,"M":9},{"N":2}],"x":[{"y":1}]}`},
@@ -151,7 +136,7 @@ func TestAnArrayWithACustomDecoderIsRightOrRefused(t *testing.T) {
 	const nested = `[{"A":[{"N":2,"x":2}, {"N":1}],"T":1},{"T":2,"x":3}]`
 	checkEdit(t, nested, func(d *[]tidyHolder) { (*d)[0].T = 5 }, `[{"A":[{"N":2,"x":2}, {"N":1}],"T":5},{"T":2,"x":3}]`)
 	checkEdit(t, nested, func(d *[]tidyHolder) { slices.Reverse(*d) }, `[{"T":2,"x":3},{"A":[{"N":2,"x":2}, {"N":1}],"T":1}]`)
-	checkEdit(t, nested, func(d *[]tidyHolder) { (*d)[0].A, (*d)[1].A = nil, (*d)[0].A }, "")
+	checkEdit(t, nested, func(d *[]tidyHolder) { (*d)[0].A, (*d)[1].A = nil, (*d)[0].A }, `[{"T":1},{"T":2,"x":3,"A":[{"N":2,"x":2}, {"N":1}]}]`)
 	checkEdit(t, nested, func(d *[]tidyHolder) { *d = (*d)[1:] }, "")
 	checkEdit(t, `{"A":{"A":[{"N":-1}]}}`, func(d *holder[holder[tidy]]) { d.A.A = tidy{{N: 1}} }, "")
 
@@ -159,14 +144,14 @@ func TestAnArrayWithACustomDecoderIsRightOrRefused(t *testing.T) {
 		Plain []entry
 		Tidy  tidy
 	}
-	checkEdit(t, `{"Plain":[{"N":1,"x":1}],"Tidy":[]}`, func(d *mixed) { d.Plain, d.Tidy = nil, d.Plain }, "")
+	checkEdit(t, `{"Plain":[{"N":1,"x":1}],"Tidy":[]}`, func(d *mixed) { d.Plain, d.Tidy = nil, d.Plain }, `{"Plain":null,"Tidy":[{"N":1,"x":1}]}`)
 	checkEdit(t, `{"Plain":[{"N":1,"x":1}],"Tidy":[{"N":3},{"N":2}]}`, func(d *mixed) { d.Plain = nil }, `{"Plain":null,"Tidy":[{"N":3},{"N":2}]}`)
 }
 
 func TestALeafWithACustomDecoderPreventsNoEdit(t *testing.T) {
 	const stored = `[{"N":1,"At":"2020-01-01T00:00:00Z","Raw":[ {"y":1} ],"x":1}]`
 	checkEdit(t, stored, func(d *[]entry) { (*d)[0].N = 2 }, strings.Replace(stored, `"N":1`, `"N":2`, 1))
-	checkEdit(t, stored, func(d *[]entry) { (*d)[0].Raw = []byte(`[2]`) }, strings.Replace(stored, `[ {"y":1} ]`, `[2]`, 1))
+	checkEdit(t, stored, func(d *[]entry) { (*d)[0].Raw = []byte(`[2]`) }, strings.Replace(stored, `{"y":1}`, `2`, 1))
 }
 
 func TestAnOmittedStructIsNotOverwrittenWithItsUnknownFields(t *testing.T) {
@@ -207,7 +192,7 @@ func TestSiblingsMustAgreeOnAnArrayThatTheTypeCannotHold(t *testing.T) {
 		`{"A":[{"N":3}],"T":2}`:               "",
 	} {
 		got, err := rewrite([][]byte{[]byte(first), []byte(second)}, func(all []tidyHolder) (tidyHolder, error) { return all[1], nil })
-		if string(got) != want || errors.Is(err, ErrInvalidValue) != (want == "") {
+		if string(got) != want || isRefusal(err) != (want == "") {
 			t.Errorf("the resolution with %s is %s (%v), want %s", second, got, err, want)
 		}
 	}
@@ -301,34 +286,43 @@ func TestRandomDecodersAndEditsAreRightOrRefused(t *testing.T) {
 		const layout = `[{"Seed":%d,"A":%s,"T":%d,"y":1}]`
 		stored := fmt.Sprintf(layout, seed, array, 0)
 		var before, after []byte
+		hasRemoved := false
 		got, err := rewrite([][]byte{[]byte(stored)}, func(all [][]scrambled) ([]scrambled, error) {
 			document := &all[0][0]
-			before, _ = encodeJSON(document.A)
+			before = encode(document.A)
 			edits := random.IntN(3)
 			if strings.Contains(array, `"x"`) {
 				// Without an id, a removal and an insertion in its place are an edit of one entry.
 				edits = min(edits, 1)
 			}
 			for range edits {
+				count := countEntries(encode(document.A))
 				document.A = editRandomly(random, document.A)
+				hasRemoved = hasRemoved || countEntries(encode(document.A)) < count
 			}
 			document.T = 100
-			after, _ = encodeJSON(document.A)
+			after = encode(document.A)
 			return all[0], nil
 		})
-		isFiltered := strings.Count(array, `"N"`) > strings.Count(string(before), `"N"`)
+		filtered := countEntries([]byte(array)) - countEntries(before)
 		switch {
 		case string(before) == string(after):
 			outcomes["unchanged"]++
 			if string(got) == fmt.Sprintf(layout, seed, array, 100) {
 				continue
 			}
-		case errors.Is(err, ErrInvalidValue):
+		case isRefusal(err):
 			outcomes["refused"]++
 			continue
-		case err == nil && !isFiltered:
+		case err == nil && filtered > 0:
+			// The entries that the decoder drops go only with a removed one, and each unknown field is with its own.
+			entries := parse[[]map[string]any](got)[0]["A"]
+			if (hasRemoved || countEntries(got)-countEntries(after) == filtered) && slices.Equal(outline(entries, "Raw"), outline(entries, "x")) {
+				continue
+			}
+		case err == nil:
 			outcomes["edited"]++
-			entries, want := parse(string(got), nil).children[0].members["A"], outline(parse(string(after), nil), "Raw")
+			entries, want := parse[[]map[string]any](got)[0]["A"], outline(parse[any](after), "Raw")
 			if slices.Equal(outline(entries, "Raw"), want) && slices.Equal(outline(entries, "x"), want) {
 				continue
 			}
@@ -340,11 +334,14 @@ func TestRandomDecodersAndEditsAreRightOrRefused(t *testing.T) {
 	}
 }
 
+func countEntries(text []byte) int { return strings.Count(string(text), `"N"`) }
+
 // outline returns N and another field of each entry. An unchanged inner array keeps its stored order, so it sorts those.
-func outline(entries *part, name string) (lines []string) {
-	for _, entry := range entries.children {
-		member := func(name string) *part { return cmp.Or(entry.members[name], &part{}) }
-		lines = append(lines, fmt.Sprint(member("N").text, "/", member(name).text, slices.Sorted(slices.Values(outline(member("Sub"), name)))))
+func outline(entries any, name string) (lines []string) {
+	list, _ := entries.([]any)
+	for _, entry := range list {
+		members := entry.(map[string]any)
+		lines = append(lines, fmt.Sprint(members["N"], "/", members[name], slices.Sorted(slices.Values(outline(members["Sub"], name)))))
 	}
 	return lines
 }

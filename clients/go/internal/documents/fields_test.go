@@ -1,7 +1,6 @@
-package merganser
+package documents
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -141,17 +140,17 @@ func TestAMoveLosesNoUnknownField(t *testing.T) {
 		edit   func(*board)
 		want   string // empty if the edit is refused
 	}{
-		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, move, ""},
-		{`{"Todo":[{"n":1,"x":"a"}]}`, move, ""},
-		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, moveAndEdit, ""},
+		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, move, `{"Todo":null,"Done":[{"id":1,"n":1,"x":"a"}]}`},
+		{`{"Todo":[{"n":1,"x":"a"}]}`, move, `{"Todo":null,"Done":[{"n":1,"x":"a"}]}`},
+		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, moveAndEdit, `{"Todo":null,"Done":[{"id":1,"n":2,"x":"a"}]}`},
 		{`{"Todo":[{"n":1,"x":"a"}]}`, moveAndEdit, ""},
-		{`{"Columns":[[{"id":1,"n":1,"x":"a"}],[]]}`, func(b *board) { b.Columns[0], b.Columns[1] = nil, append(b.Columns[0], card{ID: 2}) }, ""},
-		{`{"A":{"id":1,"x":"a"},"B":{"id":2,"x":"b"}}`, func(b *board) { b.A, b.B = b.B, b.A }, ""},
+		{`{"Columns":[[{"id":1,"n":1,"x":"a"}],[]]}`, func(b *board) { b.Columns[0], b.Columns[1] = nil, append(b.Columns[0], card{ID: 2}) }, `{"Columns":[null,[{"id":1,"n":1,"x":"a"},{"id":2,"n":0}]]}`},
+		{`{"A":{"id":1,"x":"a"},"B":{"id":2,"x":"b"}}`, func(b *board) { b.A, b.B = b.B, b.A }, `{"A":{"id":2,"x":"b"},"B":{"id":1,"x":"a"}}`},
 		{`{"Todo":[{"id":1,"done":false}]}`, move, `{"Todo":null,"Done":[{"id":1,"done":false}]}`},
 		{`{"Todo":[{"id":1}]}`, func(b *board) { b.Todo[0].Done = true; move(b) }, `{"Todo":null,"Done":[{"id":1,"done":true}]}`},
 		{`{"Todo":[{"id":1,"n":1}],"x":1}`, move, `{"Todo":null,"x":1,"Done":[{"id":1,"n":1}]}`},
 		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, func(b *board) { b.Todo, b.Done = nil, []card{{ID: 2}} }, `{"Todo":null,"Done":[{"id":2,"n":0}]}`},
-		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, func(b *board) { b.Done = b.Todo }, ""},
+		{`{"Todo":[{"id":1,"n":1,"x":"a"}]}`, func(b *board) { b.Done = b.Todo }, `{"Todo":[{"id":1,"n":1,"x":"a"}],"Done":[{"id":1,"n":1,"x":"a"}]}`},
 		{`{"Columns":[[{"n":1,"x":"a"}],[]]}`, editAndShift, ""},
 		{`{"Columns":[[{"n":1,"x":"a"}],[{"n":2}]]}`, editAndShift, ""},
 		{`{"Columns":[[{"n":1,"x":"a"},{"n":2}],[]]}`, editAndShift, ""},
@@ -199,7 +198,7 @@ func TestUnknownFieldsStayOnTheirObject(t *testing.T) {
 		{lines, func(n *node) { n.Items[0].Price.N++ }, `{"Items":[{"ID":1,"Price":{"N":2,"cur":"EUR"}},{"ID":2,"Price":{"N":2,"cur":"USD"}}]}`},
 		{lines, func(n *node) { n.Items[0].Price, n.Items[1].Price = n.Items[1].Price, &price{3} }, ""},
 		{lines, func(n *node) { n.Items[0].Price, n.Items[1].Price = nil, n.Items[0].Price }, ""},
-		{lines, func(n *node) { n.Items, n.Replies = nil, n.Items }, ""},
+		{lines, func(n *node) { n.Items, n.Replies = nil, n.Items }, strings.Replace(lines, "Items", "Replies", 1)},
 		{thread, func(n *node) { n.Replies = n.Replies[1:] }, `{"Text":"r","Replies":[{"Text":"b"}]}`},
 		{thread, func(n *node) { n.Text, n.Replies = "s", nil }, `{"Text":"s"}`},
 		{`{"Items":[` + thread + `]}`, func(n *node) { n.Items[0].Replies = nil }, `{"Items":[{"Text":"r"}]}`},
@@ -236,18 +235,6 @@ func TestUnknownFieldsStayOnTheirObject(t *testing.T) {
 	checkEdit(t, entries, func(m *map[string]price) { (*m)["a"], (*m)["b"] = price{3}, price{4} }, `{"a":{"N":3,"x":1},"b":{"N":4}}`)
 }
 
-// checkEdit expects a refusal if want is empty.
-func checkEdit[T any](t *testing.T, stored string, edit func(*T), want string) {
-	t.Helper()
-	got, err := rewrite([][]byte{[]byte(stored)}, func(documents []T) (T, error) {
-		edit(&documents[0])
-		return documents[0], nil
-	})
-	if string(got) != want || errors.Is(err, ErrInvalidValue) != (want == "") {
-		t.Errorf("%s became %s (%v), want %s", stored, got, err, want)
-	}
-}
-
 func TestAnOmittedFieldDoesNotPreventAMove(t *testing.T) {
 	type labels struct {
 		Tags []string `json:"tags,omitempty"`
@@ -264,22 +251,12 @@ func TestAnOmittedFieldDoesNotPreventAMove(t *testing.T) {
 		hidden bool
 	}
 	type board map[string][]*card
-	for members, isRefused := range map[string]bool{
-		`"done":false`:             false,
-		`"tags":[ ],"points":0`:    false,
-		`"tags":null,"size":{}`:    false,
-		`"done":false,"x":false`:   true,
-		`"size":{"Width":0,"x":1}`: true,
-		`"Secret":false`:           true,
-		`"hidden":false`:           true,
+	for _, members := range []string{
+		`"done":false`, `"tags":[ ],"points":0`, `"tags":null,"size":{}`,
+		`"done":false,"x":false`, `"size":{"Width":0,"x":1}`, `"Secret":false`, `"hidden":false`,
 	} {
 		stored := `{"Todo":[{"id":1,` + members + `}]}`
-		got, err := rewrite([][]byte{[]byte(stored)}, func(boards []board) (board, error) {
-			return board{"Done": boards[0]["Todo"]}, nil
-		})
-		if errors.Is(err, ErrInvalidValue) != isRefused || !isRefused && string(got) != strings.Replace(stored, "Todo", "Done", 1) {
-			t.Errorf("%s became %s (%v)", stored, got, err)
-		}
+		checkEdit(t, stored, func(b *board) { *b = board{"Done": (*b)["Todo"]} }, strings.Replace(stored, "Todo", "Done", 1))
 	}
 }
 
@@ -290,7 +267,7 @@ func TestTheSurplusOfASiblingIsNotDropped(t *testing.T) {
 		all[0].A[0].N = 7
 		return all[0], nil
 	})
-	if !errors.Is(err, ErrInvalidValue) {
+	if !isRefusal(err) {
 		t.Errorf("got %s, %v", got, err)
 	}
 }

@@ -1,4 +1,4 @@
-package merganser
+package documents
 
 import (
 	"encoding/json"
@@ -10,6 +10,7 @@ import (
 // digits writes BIG as an integer that a float64 cannot hold, and NEAR as the one that it becomes.
 var digits = strings.NewReplacer("BIG", "9007199254740993", "NEAR", "9007199254740992").Replace
 
+// near is what a program holds after it has read BIG.
 const near = 9007199254740992
 
 type sample struct {
@@ -18,26 +19,26 @@ type sample struct {
 	X  float64
 }
 
-func TestARoundedNumberIsNotMovedOrCopied(t *testing.T) {
+func TestARoundedNumberKeepsItsDigitsWhenItIsMovedOrCopied(t *testing.T) {
 	type bill struct{ Open, Paid float64 }
-	checkEdit(t, digits(`{"Open":BIG}`), func(b *bill) { b.Open, b.Paid = 0, b.Open }, "")
-	checkEdit(t, digits(`{"Open":BIG}`), func(b *bill) { b.Paid = b.Open }, "")
+	checkEdit(t, digits(`{"Open":BIG}`), func(b *bill) { b.Open, b.Paid = 0, b.Open }, digits(`{"Open":0,"Paid":BIG}`))
+	checkEdit(t, digits(`{"Open":BIG}`), func(b *bill) { b.Paid = b.Open }, digits(`{"Open":BIG,"Paid":BIG}`))
 	checkEdit(t, digits(`{"Open":BIG}`), func(b *bill) { b.Open, b.Paid = 0, 5 }, `{"Open":0,"Paid":5}`)
 	checkEdit(t, `{"Open":1.50}`, func(b *bill) { b.Paid = b.Open }, `{"Open":1.50,"Paid":1.5}`)
-	checkEdit(t, digits(`[BIG,5]`), func(d *[]float64) { *d = append(*d, near) }, "")
-	checkEdit(t, digits(`[5,BIG]`), func(d *[]float64) { *d = slices.Insert(*d, 0, near) }, "")
-	checkEdit(t, digits(`[5,BIG]`), func(d *[]float64) { (*d)[0] = near }, "")
-	checkEdit(t, digits(`[5,BIG]`), func(d *[]float64) { *d = []float64{near, near, near} }, "")
-	checkEdit(t, digits(`[{"ID":1,"X":BIG}]`), func(d *[]sample) { *d = slices.Insert(*d, 0, sample{ID: 2, X: near}) }, "")
-	checkEdit(t, digits(`{"A":[{"N":2,"M":BIG},{"N":3}]}`), func(d *holder[tidy]) { d.A[1].M = near }, "")
+	checkEdit(t, digits(`[BIG,5]`), func(d *[]float64) { *d = append(*d, near) }, digits(`[BIG,5,BIG]`))
+	checkEdit(t, digits(`[5,BIG]`), func(d *[]float64) { *d = slices.Insert(*d, 0, near) }, digits(`[BIG,5,BIG]`))
+	checkEdit(t, digits(`[5,BIG]`), func(d *[]float64) { (*d)[0] = near }, digits(`[BIG,BIG]`))
+	checkEdit(t, digits(`[5,BIG]`), func(d *[]float64) { *d = []float64{near, near, near} }, digits(`[BIG,BIG,BIG]`))
+	checkEdit(t, digits(`[{"ID":1,"X":BIG}]`), func(d *[]sample) { *d = slices.Insert(*d, 0, sample{ID: 2, X: near}) }, digits(`[{"ID":2,"X":BIG},{"ID":1,"X":BIG}]`))
+	checkEdit(t, digits(`{"A":[{"N":2,"M":BIG},{"N":3}]}`), func(d *holder[tidy]) { d.A[1].M = near }, digits(`{"A":[{"N":2,"M":BIG},{"N":3,"M":BIG}]}`))
 	checkEdit(t, digits(`{"A":[{"N":3,"M":BIG},{"N":2}]}`), func(d *holder[tidy]) { d.T = int(d.A[1].M) }, "")
 }
 
-func TestDigitsDoNotPassToAnotherElement(t *testing.T) {
+func TestDigitsGoWithTheirNumberToAnotherElement(t *testing.T) {
 	stored := digits(`[{"ID":1,"X":BIG},{"ID":2,"X":5}]`)
-	checkEdit(t, stored, func(d *[]sample) { (*d)[0].X, (*d)[1].X = 5, near }, "")
-	checkEdit(t, stored, func(d *[]sample) { (*d)[0] = sample{ID: 3, X: near} }, "")
-	checkEdit(t, digits(`[{"N":1,"X":BIG}]`), func(d *[]sample) { *d = []sample{{N: 2, X: near}, {N: 3}} }, "")
+	checkEdit(t, stored, func(d *[]sample) { (*d)[0].X, (*d)[1].X = 5, near }, digits(`[{"ID":1,"X":5},{"ID":2,"X":BIG}]`))
+	checkEdit(t, stored, func(d *[]sample) { (*d)[0] = sample{ID: 3, X: near} }, digits(`[{"ID":3,"X":BIG},{"ID":2,"X":5}]`))
+	checkEdit(t, digits(`[{"N":1,"X":BIG}]`), func(d *[]sample) { *d = []sample{{N: 2, X: near}, {N: 3}} }, digits(`[{"N":2,"X":BIG},{"N":3,"X":0}]`))
 }
 
 func TestMapEntriesDoNotExchangeDigits(t *testing.T) {
@@ -67,7 +68,7 @@ func TestASiblingInAnotherOrderGetsNoDigits(t *testing.T) {
 	first := digits(`[{"N":2,"M":NEAR},{"N":1,"M":5}]`)
 	siblings := [][]byte{[]byte(first), []byte(digits(`[{"N":1,"M":BIG},{"N":2,"M":7}]`))}
 	got, err := rewrite(siblings, func(all []tidy) (tidy, error) { return all[0], nil })
-	if string(got) != digits(`[{"N":1,"M":5},{"N":2,"M":NEAR}]`) {
+	if string(got) != first {
 		t.Errorf("the resolution is %s (%v)", got, err)
 	}
 }
