@@ -44,7 +44,7 @@ func (d Document[T]) rewrite(ctx context.Context, stored [][]byte, change func([
 		Keyspace: d.keyspace.name, Sources: sources, Edited: edited,
 		OmittedFields: shape.omittedFields, OmittedObjects: shape.omittedObjects,
 	})
-	if failure == nil && shape.hasCodec {
+	if failure == nil && (shape.hasCodec || len(sources) > 1 || changesLongNumber(sources[0].Encoded, edited)) {
 		failure = checkReadsBack[T](result, edited)
 	}
 	if failure != nil {
@@ -70,6 +70,28 @@ func (k *Keyspace) rewrite(ctx context.Context, key string, message *pb.RewriteR
 		err.Message += "; " + rewriteRemedy
 	}
 	return reply.GetValue(), err
+}
+
+// changesLongNumber reports whether an edit may have written so many digits that the node takes them for a copy of a
+// rounded number. That number's fraction would not fit an integer field.
+func changesLongNumber(before, after []byte) bool {
+	const long = 15
+	start, end := 0, len(after)
+	for start < min(len(before), end) && before[start] == after[start] {
+		start++
+	}
+	for shift := len(before) - end; end > start && end+shift > start && before[end+shift-1] == after[end-1]; {
+		end--
+	}
+	digits := 0
+	for _, b := range after[max(start-long, 0):min(end+long, len(after))] {
+		if b < '0' || b > '9' {
+			digits = 0
+		} else if digits++; digits == long {
+			return true
+		}
+	}
+	return false
 }
 
 // checkReadsBack fails if T reads the result differently from the edited text. A decoder may heed a field that the

@@ -37,28 +37,30 @@ fn code_blocks_are_from_the_examples() {
 #[tokio::test]
 #[ignore = "long: needs the clients in other languages"]
 async fn other_languages_pass() {
-    for language in ["python", "typescript", "go"] {
-        run_client_tests(language, "test-application").await;
+    // The tests look for `merganser` on the PATH, and the program under test may have another name.
+    let bin = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(executable().canonicalize().unwrap(), bin.path().join("merganser")).unwrap();
+    let path = format!("{}:{}", bin.path().display(), env::var("PATH").unwrap());
+    for language in ["python", "typescript", "go"].into_iter().filter(|language| has_client(language)) {
+        let mut tests = Command::new(root().join(format!("clients/{language}/run")));
+        let output = tests.arg("test-application").env("PATH", &path).output().await.unwrap();
+        let said = [output.stdout, output.stderr].concat();
+        assert!(output.status.success(), "{language}: {}", String::from_utf8_lossy(&said));
     }
 }
 
 #[tokio::test]
 #[ignore = "long: needs the Go client"]
-async fn go_types_keep_what_they_cannot_hold() {
-    run_client_tests("go", "test-documents").await;
-}
-
-async fn run_client_tests(language: &str, program: &str) {
-    // The tests look for `merganser` on the PATH, and the program under test may have another name.
-    let bin = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink(executable().canonicalize().unwrap(), bin.path().join("merganser")).unwrap();
-    let path = format!("{}:{}", bin.path().display(), env::var("PATH").unwrap());
-    if has_client(language) {
-        let mut tests = Command::new(root().join(format!("clients/{language}/run")));
-        let output = tests.arg(program).env("PATH", &path).output().await.unwrap();
+async fn go_types_keep_what_they_cannot_hold() -> anyhow::Result<()> {
+    if has_client("go") {
+        let node = LocalCluster::start_temporary(executable()).await?;
+        let mut tests = Command::new(root().join("clients/go/run"));
+        tests.env("MERGANSER_NODE", &node.addresses()[0]).env("MERGANSER_TLS", node.certificates());
+        let output = tests.arg("test-documents").output().await?;
         let said = [output.stdout, output.stderr].concat();
-        assert!(output.status.success(), "{language}: {}", String::from_utf8_lossy(&said));
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
     }
+    Ok(())
 }
 
 async fn start_node() -> anyhow::Result<(LocalCluster, Client)> {

@@ -1,6 +1,6 @@
 //! Pairs a client's encoding with the stored text, and finds what its decoding has lost.
 
-use super::objects::{folded, id, index, is_blank, is_empty, namesakes};
+use super::objects::{folded, index, is_blank, is_empty, namesakes};
 use crate::Error;
 use merganser_json::{Kind, Value};
 use std::borrow::Cow;
@@ -161,8 +161,9 @@ impl<'a> Decoding<'a> {
         }
         encoded.descendants().for_each(|value| self.stored[index(value)] = None);
         stored.descendants().for_each(|value| self.encoded[index(value)] = None);
-        let pairs = permutation(encoded, stored, |element| id(element).unwrap_or(element).meaning())
-            .or_else(|| permutation(encoded, stored, gist));
+        // Ids would not do, because a decoder that renumbers the elements looks like one that sorts them.
+        let pairs =
+            permutation(encoded, stored, Value::meaning).or_else(|| permutation(encoded, stored, gist));
         pairs.map(|pairs| pairs.into_iter().for_each(|(one, other)| self.pair(one, other))).is_some()
     }
 
@@ -227,7 +228,7 @@ fn is_omitted(member: Value<'_>, omitted: &HashSet<String>) -> bool {
     is_blank(member) && omitted.contains(&folded(&member.name()))
 }
 
-fn float(number: Value<'_>) -> Option<f64> {
+pub(super) fn float(number: Value<'_>) -> Option<f64> {
     str::from_utf8(number.text()).ok()?.parse().ok()
 }
 

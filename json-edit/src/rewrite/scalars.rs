@@ -1,6 +1,6 @@
 //! Decides how to write a scalar that an edit has assigned. It may have come from another place in the document.
 
-use super::decoding::{Change, Decoding};
+use super::decoding::{Change, Decoding, float};
 use super::objects::{index, is_blank};
 use super::origins::Origins;
 use crate::Error;
@@ -74,5 +74,6 @@ impl<'s, 'a> Scalars<'s, 'a> {
 fn is_distinctive(value: Value<'_>) -> bool {
     let mantissa = value.text().iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
     let digits = mantissa.filter(|byte| byte.is_ascii_digit()).skip_while(|&&digit| digit == b'0');
-    value.kind() == Kind::Number && digits.count() >= DISTINCTIVE_DIGITS
+    value.kind() == Kind::Number
+        && (digits.count() >= DISTINCTIVE_DIGITS || float(value).is_some_and(f64::is_infinite))
 }

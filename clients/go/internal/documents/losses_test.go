@@ -134,12 +134,14 @@ func TestIdentifiedElementsKeepUnknownFieldsWithinACustomDecoder(t *testing.T) {
 	checkEdit(t, `{"Lamps":[{"ID":1,"x":1}]}`, func(r *room) { r.Lamps[0].N = 3 }, `{"Lamps":[{"ID":1,"x":1,"N":3}]}`)
 	checkEdit(t, `{"Lamps":[{"ID":1,"x":1},{"ID":1,"x":2}]}`, func(r *room) { r.Lamps[0].N = 3 }, `{"Lamps":[{"ID":1,"x":1,"N":3},{"ID":1,"x":2}]}`)
 	checkEdit(t, both, func(r *ranking) { (*r)[0].N = 0 }, "")
+	checkEdit(t, `[{"ID":2,"x":1},{"ID":1,"x":2}]`, func(r *ranking) { (*r)[1].N = 3 }, "")
 }
 
 func TestASiblingInAnotherOrderGetsNoUnknownField(t *testing.T) {
 	siblings := [][]byte{[]byte(`[{"ID":2,"N":2},{"ID":1,"N":1}]`), []byte(`[{"ID":1,"N":1,"x":1},{"ID":2,"N":2}]`)}
 	got, err := rewrite(siblings, func(all []ranking) (ranking, error) { return all[0], nil })
-	if string(got) != `[{"ID":1,"N":1,"x":1},{"ID":2,"N":2}]` {
+	// The decoder may have sorted the first sibling, or renumbered it.
+	if !isRefusal(err) {
 		t.Errorf("the resolution is %s (%v)", got, err)
 	}
 }

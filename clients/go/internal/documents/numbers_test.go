@@ -100,3 +100,12 @@ func TestAnAddedElementGetsNoFieldsOfASimilarOne(t *testing.T) {
 	checkEdit(t, `[{"Name":"admin","x":1}]`, edit, `[{"Name":"admin","x":1,"N":2}]`)
 	checkEdit(t, `[{"Name":"Admin"}]`, edit, "")
 }
+
+func TestAnIntegerGetsNoFractionFromARoundedNumber(t *testing.T) {
+	type bill struct {
+		Amount float64
+		Whole  int64
+	}
+	checkEdit(t, `{"Amount":12345678901234567.89}`, func(b *bill) { b.Whole = int64(b.Amount) }, "")
+	checkEdit(t, `{"Amount":1.50}`, func(b *bill) { b.Whole = 12345678901234568 }, `{"Amount":1.50,"Whole":12345678901234568}`)
+}
