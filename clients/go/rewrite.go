@@ -14,7 +14,7 @@ import (
 
 const (
 	maxRewriteBytes = 8 << 20
-	rewriteRemedy   = "add the missing fields to the type, use json.Number or json.RawMessage there, or send a patch"
+	rewriteRemedy   = "give the objects an id, add the missing fields to the type, use json.Number or json.RawMessage there, or send a patch"
 )
 
 // rewrite decodes the stored values, and returns the text to store for what change makes of them.

@@ -16,15 +16,15 @@ pub(crate) fn write_container<T>(
     mut write_child: impl FnMut(T, &mut Vec<u8>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let [open, close] = if kind == Kind::Object { *b"{}" } else { *b"[]" };
-    let mut gaps = stored.into_iter().flat_map(Value::gaps).peekable();
-    let (mut gap, mut is_empty): (&[u8], _) = (b"", true);
+    let mut gaps = stored.into_iter().flat_map(Value::gaps);
+    let mut leading = stored.into_iter().flat_map(Value::children).map_while(|_| gaps.next());
+    let (mut gap, mut has_comma, mut is_empty): (&[u8], _, _) = (b"", false, true);
     out.push(open);
     for child in children {
-        if let Some(next) = gaps.next_if(|next| is_empty || next.contains(&b',')) {
-            // The only gap of an empty container precedes no child.
-            gap = if gaps.peek().is_some() { next } else { b"" };
+        if let Some(next) = leading.next() {
+            (gap, has_comma) = (next, !is_empty);
         }
-        if !is_empty && !gap.contains(&b',') {
+        if !is_empty && !has_comma {
             out.push(b',');
         }
         out.extend_from_slice(gap);
@@ -34,7 +34,8 @@ pub(crate) fn write_container<T>(
         }
         is_empty = false;
     }
-    if !is_empty {
+    drop(leading);
+    if !is_empty && stored.is_some_and(|stored| stored.children().next().is_some()) {
         out.extend_from_slice(gaps.last().unwrap_or_default());
     }
     out.push(close);

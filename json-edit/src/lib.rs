@@ -9,7 +9,7 @@ mod rewrite;
 
 pub use rewrite::{Omitted, Source, rewrite};
 
-use merganser_json::{DEPTH_MAX, Document, Invalid};
+use merganser_json::{DEPTH_MAX, Document, Invalid, Value};
 
 /// The kind of [`Error::Conflict`].
 pub const CONFLICT: &str = "conflict";
@@ -61,6 +61,14 @@ impl Budget {
     fn spend(&mut self, work: usize) -> Result<(), Error> {
         self.0 = self.0.checked_sub(work).ok_or(Error::TooMuchWork)?;
         Ok(())
+    }
+
+    /// Pays for a pass over these values and all that is inside them.
+    fn read<'a>(&mut self, values: impl IntoIterator<Item = Value<'a>>) -> Result<(), Error> {
+        const VALUE_COST: usize = 16;
+        self.spend(
+            values.into_iter().map(|it| it.text().len() + (it.descendants().len() + 1) * VALUE_COST).sum(),
+        )
     }
 }
 

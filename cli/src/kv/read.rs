@@ -100,7 +100,7 @@ pub(crate) async fn get(args: GetArgs, global: &Global, output: Output) -> Resul
                 "  next: to remove a quarantined operand, save its context with --siblings --pick NUMBER \
                  --context-file FILE, then `del` with that file; one that awaits validation needs nothing"
             } else {
-                "  next: inspect the siblings with --siblings --pick, then put one value with \
+                "  next: inspect the siblings with --siblings --pick NUMBER, then put one value with \
                  --context-file"
             });
         }

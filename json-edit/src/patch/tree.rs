@@ -66,34 +66,39 @@ impl<'a> Json<'a> {
 
     /// Returns bytes that are equal for the values that RFC 6902 calls equal, whatever their spelling and order.
     pub(super) fn meaning(&self, budget: &mut Budget) -> Result<Vec<u8>, Error> {
-        let meaning = if let Json::Text(value) = self {
-            value.meaning()
-        } else {
-            let mut text = Vec::new();
-            self.write(&mut text)?;
-            crate::parse_edit("the patched value", &text)?.root().meaning()
-        };
-        budget.spend(size_of::<Json>() + meaning.len())?;
-        Ok(meaning)
+        let mut of_value = |value: Value<'_>| budget.read([value]).map(|()| value.meaning());
+        if let Json::Text(value) = self {
+            return of_value(*value);
+        }
+        let mut text = Vec::new();
+        self.write(&mut text)?;
+        let meaning = of_value(crate::parse_edit("the patched value", &text)?.root())?;
+        // Writing has also walked over what the patch has removed.
+        self.pay_for_opened(0, 0, budget).map(|()| meaning)
     }
 
     /// Pays for putting the value at this depth. Moves and copies could otherwise nest and double it without limit.
     pub(super) fn pay_for_placing(&self, depth: usize, budget: &mut Budget) -> Result<(), Error> {
         /// A copy may be opened, and is written.
         const BYTE_COST: usize = 8;
+        self.pay_for_opened(depth, BYTE_COST, budget)
+    }
+
+    /// Pays for the opened objects and arrays, and `byte_cost` for each byte of the rest.
+    fn pay_for_opened(&self, depth: usize, byte_cost: usize, budget: &mut Budget) -> Result<(), Error> {
         match self {
-            Json::Text(value) => budget.spend(value.text().len() * BYTE_COST),
+            Json::Text(value) => budget.spend(value.text().len() * byte_cost),
             _ if depth >= DEPTH_MAX => Err(Error::TooDeep),
             Json::Array(written, elements) => {
-                budget.spend(size_of_val(&elements[..]) + written.gaps().map(<[u8]>::len).sum::<usize>())?;
-                elements.iter().try_for_each(|element| element.pay_for_placing(depth + 1, budget))
+                budget.spend(size_of_val(&elements[..]) + written.text().len())?;
+                elements.iter().try_for_each(|element| element.pay_for_opened(depth + 1, byte_cost, budget))
             }
             Json::Object(object) => {
                 let written = object.written.map_or(0, |written| written.text().len());
                 budget.spend(size_of::<Object>() + size_of_val(&object.members[..]) + written)?;
                 object.members.iter().flatten().try_for_each(|(name, value)| {
-                    budget.spend(name.decoded().len() * BYTE_COST)?;
-                    value.pay_for_placing(depth + 1, budget)
+                    budget.spend(name.decoded().len() * byte_cost)?;
+                    value.pay_for_opened(depth + 1, byte_cost, budget)
                 })
             }
         }

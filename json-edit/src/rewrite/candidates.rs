@@ -29,6 +29,8 @@ enum Fate {
 pub(super) struct Surroundings {
     /// Its parent is new.
     pub(super) is_new: bool,
+    /// Its parent is an array.
+    pub(super) is_array: bool,
     /// It lies within a new object with an id.
     pub(super) has_new_owner: bool,
 }
@@ -36,6 +38,8 @@ pub(super) struct Surroundings {
 /// An object that has not stayed as it was.
 struct Object<'a> {
     value: Value<'a>,
+    has_id: bool,
+    label: Option<u64>,
     values: Hashes,
     names: Hashes,
     /// How many of its values are still at its place.
@@ -101,7 +105,7 @@ impl<'a> Candidates<'a> {
         if fate == Fate::Kept && decoding.loss(decoding.root) == 0 {
             return Ok(());
         }
-        budget.spend(value.text().len())?;
+        budget.read([value])?;
         let (hash, loss) = (xxh3_64(value.text()), decoding.loss(value));
         if self.written.contains(&hash) {
             let twins = self.twins.entry(hash).or_default();
@@ -148,7 +152,16 @@ impl<'a> Candidates<'a> {
             }
         }
         let kept_values = successor.map_or(0, |new| values.shared(&Hashes::of_values(new)));
-        self.objects.push(Object { value, values, names, kept_values, is_owned, has_vanished });
+        self.objects.push(Object {
+            value,
+            has_id: id.is_some(),
+            label: label(value).map(xxh3_64),
+            values,
+            names,
+            kept_values,
+            is_owned,
+            has_vanished,
+        });
         Ok(())
     }
 
@@ -161,7 +174,6 @@ impl<'a> Candidates<'a> {
         around: Surroundings,
         budget: &mut Budget,
     ) -> Result<Vec<Option<Value<'a>>>, Error> {
-        budget.spend(edited.text().len() + place.map_or(0, |place| place.text().len()))?;
         let twins = self.twins.get(&xxh3_64(edited.text())).map_or(&[][..], Vec::as_slice);
         // The zeros of a new object were never set, so they do not stand for a null.
         let twins =
@@ -233,10 +245,13 @@ impl<'a> Candidates<'a> {
         budget: &mut Budget,
     ) -> Result<(), Error> {
         let &Query { edited, place, in_place, .. } = query;
-        let has_kept_label = label(edited).is_some() && place.and_then(label) == label(edited);
+        let own_label = label(edited).map(xxh3_64);
+        let has_kept_label = own_label.is_some() && place.and_then(label).map(xxh3_64) == own_label;
         if let Some(place) = place.filter(|&place| decoding.loss(place) != 0) {
-            let is_relabeled = in_place == 0 && label(place).is_some();
-            if is_relabeled
+            // Only its position says that an element which has kept none of several values is the same one.
+            let is_replaced =
+                in_place == 0 && (label(place).is_some() || (around.is_array && query.values.len() > 1));
+            if is_replaced
                 || identifier::differ(place, edited)
                 || self.written.contains(&xxh3_64(place.text()))
             {
@@ -251,7 +266,7 @@ impl<'a> Candidates<'a> {
         let is_place_first = readings[0].map(Value::serial) == place.map(Value::serial);
         let mut most_shared = if is_place_first { in_place } else { usize::MAX };
         for other in self.listed(Some(&sharers), budget)? {
-            if query.resembles(other) && (!has_kept_label || label(other.value) == label(edited)) {
+            if query.resembles(other) && (!has_kept_label || other.label == own_label) {
                 // If no data is at stake, the object can as well keep the spelling of the closest.
                 let shared = query.values.shared(&other.values);
                 readings.insert(if shared > most_shared { 0 } else { readings.len() }, Some(other.value));
@@ -299,7 +314,7 @@ impl Query<'_> {
     /// Returns whether it has most of the other's names, or half of them if neither has an id.
     fn has_shape_of(&self, other: &Object<'_>) -> bool {
         let (shared, count) = (self.names.shared(&other.names), other.names.len().min(self.names.len()));
-        2 * shared > count || (shared > 0 && 2 * shared == count && id(other.value).is_none())
+        2 * shared > count || (shared > 0 && 2 * shared == count && !other.has_id)
     }
 
     /// Counts the members that differ from those at its place. The zeros of a new object were never set.
@@ -319,8 +334,8 @@ impl Query<'_> {
     /// Half of them are enough if it has kept none of its own.
     fn resembles(&self, other: &Object<'_>) -> bool {
         let (shared, count) = (self.values.shared(&other.values), other.values.len());
-        let has_enough =
-            2 * shared > count || (2 * shared == count && self.place.is_some() && self.in_place == 0);
+        let has_enough = 2 * shared > count
+            || (2 * shared == count && self.in_place == 0 && (self.place.is_some() || !other.is_owned));
         has_enough && shared > other.kept_values && shared >= self.in_place
     }
 }

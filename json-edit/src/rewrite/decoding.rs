@@ -1,7 +1,7 @@
 //! Pairs a client's encoding with the stored text, and finds what its decoding has lost.
 
 use super::objects::{folded, index, is_blank, is_empty, namesakes};
-use crate::Error;
+use crate::{Budget, Error};
 use merganser_json::{Kind, Value};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -36,7 +36,12 @@ pub(super) struct Decoding<'a> {
 
 impl<'a> Decoding<'a> {
     /// `omitted` has the folded names of the fields that the encoding omits while they are blank.
-    pub(super) fn of(stored: Value<'a>, root: Value<'a>, omitted: &HashSet<String>) -> Decoding<'a> {
+    pub(super) fn of(
+        stored: Value<'a>,
+        root: Value<'a>,
+        omitted: &HashSet<String>,
+        budget: &mut Budget,
+    ) -> Result<Decoding<'a>, Error> {
         let count = root.descendants().len() + 1;
         let mut decoding = Decoding {
             root,
@@ -45,10 +50,10 @@ impl<'a> Decoding<'a> {
             encoded: vec![None; stored.descendants().len() + 1],
             contested: HashSet::new(),
         };
-        decoding.pair(root, stored);
+        decoding.pair(root, stored, budget)?;
         decoding.find_contested();
         decoding.sum_losses(root, omitted);
-        decoding
+        Ok(decoding)
     }
 
     pub(super) fn stored(&self, encoded: Value<'a>) -> Option<Value<'a>> {
@@ -97,7 +102,8 @@ impl<'a> Decoding<'a> {
         self.encoded[index(stored)] = Some(encoded);
     }
 
-    fn pair(&mut self, encoded: Value<'a>, stored: Value<'a>) {
+    fn pair(&mut self, encoded: Value<'a>, stored: Value<'a>, budget: &mut Budget) -> Result<(), Error> {
+        budget.read([encoded, stored])?;
         let change = match (encoded.kind(), stored.kind()) {
             _ if encoded.text() == stored.text() => {
                 encoded
@@ -107,10 +113,10 @@ impl<'a> Decoding<'a> {
                 Change::None
             }
             (Kind::Object, Kind::Object) => {
-                self.pair_members(encoded, stored);
+                self.pair_members(encoded, stored, budget)?;
                 Change::None
             }
-            (Kind::Array, Kind::Array) if self.pair_elements(encoded, stored) => Change::None,
+            (Kind::Array, Kind::Array) if self.pair_elements(encoded, stored, budget)? => Change::None,
             _ if is_empty(stored) => Change::Filled,
             _ if encoded.is_container() || stored.is_container() => Change::Opaque,
             (Kind::Number, Kind::Number)
@@ -123,13 +129,19 @@ impl<'a> Decoding<'a> {
             _ => Change::Altered,
         };
         self.link(encoded, stored, change);
+        Ok(())
     }
 
-    fn pair_members(&mut self, encoded: Value<'a>, stored: Value<'a>) {
+    fn pair_members(
+        &mut self,
+        encoded: Value<'a>,
+        stored: Value<'a>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
         let mut added = HashMap::new();
         for (member, namesake) in namesakes(encoded, stored) {
             match namesake {
-                Some(namesake) => self.pair(member, namesake),
+                Some(namesake) => self.pair(member, namesake, budget)?,
                 None => drop(added.insert(folded(&member.name()), member)),
             }
         }
@@ -139,17 +151,26 @@ impl<'a> Decoding<'a> {
                 && self.encoded(member).is_none()
                 && let Some(namesake) = added.remove(&folded(&member.name()))
             {
-                self.pair(namesake, member);
+                self.pair(namesake, member, budget)?;
             }
         }
+        Ok(())
     }
 
     /// Returns whether it is certain which stored element each encoded one is. A decoder may sort or filter them.
-    fn pair_elements(&mut self, encoded: Value<'a>, stored: Value<'a>) -> bool {
+    fn pair_elements(
+        &mut self,
+        encoded: Value<'a>,
+        stored: Value<'a>,
+        budget: &mut Budget,
+    ) -> Result<bool, Error> {
         if encoded.children().count() != stored.children().count() {
-            return false;
+            return Ok(false);
         }
-        encoded.children().zip(stored.children()).for_each(|(one, other)| self.pair(one, other));
+        encoded
+            .children()
+            .zip(stored.children())
+            .try_for_each(|(one, other)| self.pair(one, other, budget))?;
         // The order has changed if a scalar that has vanished from its place has appeared in another.
         let changed = encoded.descendants().filter_map(|value| {
             let (stored, change) = self.stored[index(value)]?;
@@ -157,14 +178,15 @@ impl<'a> Decoding<'a> {
         });
         let (appeared, vanished): (HashSet<_>, HashSet<_>) = changed.unzip();
         if appeared.is_disjoint(&vanished) && !self.has_displaced_member(encoded) {
-            return true;
+            return Ok(true);
         }
         encoded.descendants().for_each(|value| self.stored[index(value)] = None);
         stored.descendants().for_each(|value| self.encoded[index(value)] = None);
         // Ids would not do, because a decoder that renumbers the elements looks like one that sorts them.
         let pairs =
             permutation(encoded, stored, Value::meaning).or_else(|| permutation(encoded, stored, gist));
-        pairs.map(|pairs| pairs.into_iter().for_each(|(one, other)| self.pair(one, other))).is_some()
+        pairs.iter().flatten().try_for_each(|&(one, other)| self.pair(one, other, budget))?;
+        Ok(pairs.is_some())
     }
 
     /// Returns whether decoding seems to have dropped a member from one object in an array, and added it to another.
@@ -187,11 +209,9 @@ impl<'a> Decoding<'a> {
             numbers.filter_map(|value| Some((value.text(), self.stored[index(value)]?)))
         };
         let rounded = numbers().filter(|(_, (_, change))| *change == Change::Rounded);
-        let rounded: HashMap<_, _> = rounded.map(|(text, (stored, _))| (text, stored)).collect();
-        let differs =
-            |one: Value<'_>, other: Value<'_>| one.text() != other.text() && one.meaning() != other.meaning();
+        let rounded: HashMap<_, _> = rounded.map(|(text, (stored, _))| (text, stored.meaning())).collect();
         let contested = numbers().filter(|(text, (stored, change))| {
-            *change != Change::Filled && rounded.get(text).is_some_and(|&other| differs(*stored, other))
+            *change != Change::Filled && rounded.get(text).is_some_and(|other| stored.meaning() != *other)
         });
         self.contested = contested.map(|(text, _)| text).collect();
     }

@@ -25,6 +25,8 @@ use origins::Origins;
 
 /// The work of one rewrite. Nested values are compared once for each level around them.
 const WORK_MAX: usize = 512 << 20;
+/// The same for each byte of a small request, so that its size bounds its time.
+const WORK_PER_BYTE_MAX: usize = 2 << 10;
 /// What the tables below cost for each value.
 const VALUE_COST: usize = 128;
 
@@ -51,7 +53,8 @@ pub fn rewrite(sources: &[Source<'_>], edited: &[u8], omitted: Omitted<'_>) -> R
     if sources.iter().all(|source| source.stored == source.encoded) {
         return Ok(edited.to_vec());
     }
-    let budget = &mut Budget(WORK_MAX);
+    let bytes: usize = sources.iter().map(|source| source.stored.len() + source.encoded.len()).sum();
+    let budget = &mut Budget(WORK_MAX.min((bytes + edited.len()).saturating_mul(WORK_PER_BYTE_MAX)));
     let edited = parse_edit("the edited document", edited)?;
     let mut documents = Vec::new();
     for source in sources {
@@ -62,10 +65,10 @@ pub fn rewrite(sources: &[Source<'_>], edited: &[u8], omitted: Omitted<'_>) -> R
         documents.push((stored, encoded));
     }
     let fields = omitted.fields.iter().map(|name| objects::folded(name.as_bytes())).collect();
-    let mut all = Vec::new();
-    for (stored, encoded) in &documents {
-        all.push(Origins::find(Decoding::of(stored.root(), encoded.root(), &fields), edited.root(), budget)?);
-    }
+    let decodings = documents
+        .iter()
+        .map(|(stored, encoded)| Decoding::of(stored.root(), encoded.root(), &fields, budget));
+    let all = Origins::find(decodings.collect::<Result<_, _>>()?, edited.root(), budget)?;
     let objects = omitted.objects.iter().map(String::as_bytes).collect();
     crate::layout::replace_root(sources[0].stored, documents[0].0.root(), |out| {
         render::document(edited.root(), &all, objects, out)

@@ -19,7 +19,7 @@ pub(super) fn document<'a>(
 ) -> Result<(), Error> {
     let mut scalars = Scalars::default();
     sources.iter().try_for_each(|source| scalars.add(source, edited))?;
-    Renderer { scalars, omitted_objects }.write(edited, &Vec::from_iter(sources), false, out)
+    Renderer { scalars, omitted_objects }.write(edited, &Vec::from_iter(sources), Parent::default(), out)
 }
 
 struct Renderer<'s, 'a> {
@@ -33,6 +33,14 @@ struct Origin<'s, 'a> {
     source: &'s Origins<'a>,
     encoded: Value<'a>,
     stored: Value<'a>,
+}
+
+/// The object or array around a value.
+#[derive(Clone, Copy, Default)]
+struct Parent {
+    is_new_object: bool,
+    /// It is unchanged in the first source.
+    is_unchanged: bool,
 }
 
 /// A member of an object in the result.
@@ -49,14 +57,14 @@ impl<'s, 'a> Renderer<'s, 'a> {
         &self,
         edited: Value<'a>,
         sources: &[&'s Origins<'a>],
-        has_new_parent: bool,
+        parent: Parent,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
         let mut sources = Cow::from(sources);
         if sources.len() > 1 {
             sources
                 .to_mut()
-                .sort_by_key(|source| source.of(edited).is_none_or(|old| old.text() != edited.text()));
+                .sort_by_cached_key(|source| source.of(edited).is_none_or(|old| old.text() != edited.text()));
         }
         let origins = sources.iter().filter_map(|&source| {
             let encoded = source.of(edited)?;
@@ -67,6 +75,15 @@ impl<'s, 'a> Renderer<'s, 'a> {
             && (!edited.is_container()
                 || origins.clone().all(|other| [0, loss(first)].contains(&loss(other))))
         {
+            // Siblings' numbers that round alike do not show which of them the edit has taken.
+            let is_rounded =
+                |it: Origin<'s, 'a>| it.source.decoding.change(it.encoded) == Some(Change::Rounded);
+            if sources.len() > 1 && !parent.is_unchanged && origins.clone().any(is_rounded) {
+                let meaning = first.stored.meaning();
+                if origins.clone().any(|other| other.stored.meaning() != meaning) {
+                    return Err(first.source.decoding.refusal(first.encoded));
+                }
+            }
             out.extend_from_slice(first.stored.text());
             return Ok(());
         }
@@ -76,10 +93,11 @@ impl<'s, 'a> Renderer<'s, 'a> {
             return Err(opaque.source.decoding.refusal(opaque.encoded));
         }
         let origins = Vec::from_iter(origins.filter(|origin| origin.stored.kind() == edited.kind()));
-        let (layout, is_new) = (origins.first().map(|origin| origin.stored), origins.is_empty());
+        let layout = origins.first().map(|origin| origin.stored);
+        let is_unchanged = origins.first().is_some_and(|origin| origin.encoded.text() == edited.text());
         match edited.kind() {
             Kind::Array => write_container(Kind::Array, layout, edited.children(), out, |element, out| {
-                self.write(element, &sources, is_new, out)
+                self.write(element, &sources, Parent { is_new_object: false, is_unchanged }, out)
             }),
             Kind::Object => {
                 write_container(Kind::Object, layout, self.members(edited, &origins)?, out, |member, out| {
@@ -95,10 +113,15 @@ impl<'s, 'a> Renderer<'s, 'a> {
                         Some(stored) => write_name(stored, out),
                         None => write_new_name(value.name_and_colon().0, layout, out),
                     }
-                    self.write(value, &sources, is_new, out)
+                    self.write(
+                        value,
+                        &sources,
+                        Parent { is_new_object: origins.is_empty(), is_unchanged },
+                        out,
+                    )
                 })
             }
-            _ => self.scalars.text(edited, has_new_parent).map(|text| out.extend_from_slice(text)),
+            _ => self.scalars.text(edited, parent.is_new_object).map(|text| out.extend_from_slice(text)),
         }
     }
 
@@ -161,7 +184,17 @@ impl<'s, 'a> Renderer<'s, 'a> {
                 |member| if let Member::Edited(new, _) = member { new.serial() } else { u32::MAX },
             );
         }
-        Ok(members)
+        // Names that differ only in case can end up with one spelling.
+        let mut names = HashSet::new();
+        let has_repeat = !members.iter().all(|member| {
+            let (Member::Unknown(named) | Member::Edited(_, Some(named)) | Member::Edited(named, None)) =
+                *member;
+            names.insert(named.name())
+        });
+        match origins.first() {
+            Some(first) if has_repeat => Err(first.source.decoding.refusal(first.encoded)),
+            _ => Ok(members),
+        }
     }
 
     /// Returns whether an object with unknown fields may be absent only because the edit has cleared the known ones.

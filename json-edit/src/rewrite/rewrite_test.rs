@@ -104,6 +104,12 @@ fn nulls_and_missing_fields_stay() {
             "[{'id':'a','price':0},{'id':'b','price':0},{'id':'c','price':0}]",
             "[{'id':'a','price':null},{'id':'b'},{'id':'c','price':0}]",
         ],
+        [
+            "[{'sku':'B','n':2,'done':null}]",
+            "[{'sku':'B','n':2}]",
+            "[{'sku':'B','n':3},{'sku':'D','n':7}]",
+            "[{'sku':'B','n':3,'done':null},{'sku':'D','n':7}]",
+        ],
         ["{'a':null}", "{'a':0,'b':0}", "{'a':1,'b':2}", "{'a':1,'b':2}"],
         ["{'a':null,'b':2}", "{'a':0,'b':2}", "{'a':2,'b':0}", "!/a"],
         ["{'done':false,'x':1}", "{}", "{'Done':true}", "{'done':true,'x':1}"],
@@ -184,6 +190,9 @@ fn an_edit_with_two_readings_is_refused() {
             "{'a':{'m':0,'n':1},'b':{'m':0,'n':1}}",
             "!/a",
         ],
+        ["[{'sku':'B','n':2,'x':1}]", "[{'sku':'B','n':2}]", "[{'sku':'D','n':7}]", "!/0"],
+        ["[['a',null,1]]", "[['a',0,1]]", "[['a',0,9],['b',2,2]]", "!/0/1"],
+        ["{'Name':'a'}", "{'name':'a'}", "{'name':'a','Name':'b'}", "!"],
         ["{'Name':'a','name':'b'}", "{'Name':'b'}", "{'Name':'c'}", "!"],
     ]);
 }
@@ -212,6 +221,37 @@ fn a_resolution_keeps_what_each_sibling_stored() {
         [["{'n':1,'x':1,'a':BIG}", "{'n':1,'a':NEAR}"], ["{'n':2,'x':2,'y':2,'b':1.50}", "{'n':2,'b':1.5}"]];
     assert_eq!(rewritten(&siblings, "{'n':3,'a':NEAR,'b':1.5}"), "{'n':3,'x':1,'a':BIG,'y':2,'b':1.50}");
     assert_eq!(rewritten(&siblings, "{'n':2,'b':1.5}"), "{'n':2,'x':2,'y':2,'b':1.50}");
+}
+
+#[test]
+fn a_resolution_gives_no_object_the_data_of_another() {
+    let ada = ["[{'mail':'ada','admin':true}]", "[{'mail':'ada'}]"];
+    let ben = ["[{'mail':'ben','x':1}]", "[{'mail':'ben'}]"];
+    assert_eq!(rewritten(&[ada, ben], "[{'mail':'ben'}]"), ben[0]);
+    assert_eq!(rewritten(&[ada, ben], "[{'mail':'ben','n':1}]"), "[{'mail':'ben','x':1,'n':1}]");
+    assert_eq!(
+        rewritten(&[ada, ben], "[{'mail':'ben'},{'mail':'ada'}]"),
+        "[{'mail':'ben','x':1},{'mail':'ada','admin':true}]"
+    );
+    assert_eq!(
+        rewritten(&[["{'id':1,'admin':true}", "{'id':1}"], ["{'id':2}", "{'id':2}"]], "{'id':2}"),
+        "{'id':2}"
+    );
+    let sums = [["{'v':1,'sum':BIG}", "{'v':1,'sum':NEAR}"], ["{'v':2,'sum':NEAR}", "{'v':2,'sum':NEAR}"]];
+    assert_eq!(rewritten(&sums, "{'v':2,'sum':NEAR}"), "{'v':2,'sum':NEAR}");
+    assert_eq!(rewritten(&sums, "{'v':3,'sum':NEAR}"), "!/sum");
+}
+
+#[test]
+fn work_is_bounded() {
+    let nested = |inner| format!("{}{inner}{}", "[".repeat(100), "]".repeat(100));
+    let swapped =
+        [nested("{'p':1,'q':1.00000000000000000001}"), nested("{'p':1.00000000000000000001,'q':1}")];
+    assert!(rewritten(&[[&swapped[0], &swapped[1]]], "0").contains("too much work"));
+    assert_eq!(rewritten(&[[&nested("1.0"), &nested("1")]], &nested("1,2")), nested("1.0,2"));
+    let large = format!("{{'x':[{{'id':1,'{}':1}}]}}", "n".repeat(200_000));
+    let copies = format!("{{'y':[{}0]}}", "{'id':1},".repeat(10_000));
+    assert!(rewritten(&[[&format!("{large} "), &large]], &copies).contains("too much work"));
 }
 
 #[test]

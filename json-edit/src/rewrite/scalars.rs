@@ -42,7 +42,11 @@ impl<'s, 'a> Scalars<'s, 'a> {
         let is_doubtful = match decoding.change(value) {
             Some(Change::Opaque) if !stays => return Err(decoding.refusal(value)),
             _ if value.is_container() => {
-                return value.children().try_for_each(|child| self.visit(decoding, successors, child, stays));
+                // No id shows whether an array that has left its place was removed, or moved and edited.
+                let may_stay = stays || value.kind() == Kind::Array;
+                return value
+                    .children()
+                    .try_for_each(|child| self.visit(decoding, successors, child, may_stay));
             }
             Some(Change::Altered | Change::Opaque) => true,
             Some(Change::Filled) if !stays && has_parent => true,

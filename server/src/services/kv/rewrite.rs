@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 
 /// A request up to this size takes less time than handing it to another thread.
-const INLINE_BYTES_MAX: usize = 8 << 10;
+const INLINE_BYTES_MAX: usize = 1 << 10;
 /// The size of all requests that run or wait.
 const QUEUE_BYTES_MAX: usize = 256 << 20;
 

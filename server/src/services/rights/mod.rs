@@ -16,9 +16,11 @@ use tonic::codegen::http::{HeaderMap, Version};
 const WATCHES: [&str; 2] = ["merganser.v1.Kv/Watch", "merganser.v1.Kv/Changes"];
 const RETRY_AFTER_MS: u32 = 100;
 
-/// Returns whether a call to `method` (`/package.Service/Method`) needs a right that allows changes.
+/// Returns whether a call to `method` (`/package.Service/Method`) may change anything, as its right shows.
 pub(crate) fn may_change(method: &str) -> bool {
     match table::row(method) {
+        // It needs the right to write only because it prepares a put.
+        Some(("merganser.v1.Kv/Rewrite", _)) => false,
         None | Some((_, Needs::Nothing | Needs::Principal)) => false,
         Some((_, Needs::Right(right))) => right != Right::Metrics,
         Some((_, Needs::InKeyspace(rights))) => rights != [Right::Read],

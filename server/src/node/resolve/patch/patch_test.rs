@@ -86,6 +86,11 @@ fn growth_is_bounded() {
     let doublings = |count| format!("[{}]", vec![r#"{"op":"copy","from":"","path":"/-"}"#; count].join(","));
     assert!(patched(JsonPatch, "[0]", &doublings(19)).starts_with("TooLarge"));
     assert_eq!(patched(JsonPatch, "[0]", &doublings(100)), "too-large");
+    let tests = vec![r#"{"op":"test","path":"/0","value":1}"#; 2_000].join(",");
+    assert_eq!(
+        patched(JsonPatch, &format!("[1.{}]", "0".repeat(200_000)), &format!("[{tests}]")),
+        "too-large"
+    );
 }
 
 #[test]
