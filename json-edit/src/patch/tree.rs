@@ -4,7 +4,7 @@ use crate::layout::{write_container, write_name, write_new_name};
 use crate::{Budget, Error};
 use merganser_json::{DEPTH_MAX, Kind, Value};
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// After this many searches, an object indexes its members. Most patches need only one.
 const SEARCHES_MAX: u8 = 4;
@@ -17,12 +17,15 @@ pub(super) enum Json<'a> {
     Object(Box<Object<'a>>),
 }
 
+/// An object, with only those members that the patch has reached.
 #[derive(Clone, Default)]
 pub(super) struct Object<'a> {
     written: Option<Value<'a>>,
-    /// A removed member leaves its place empty, so that the index stays valid.
-    members: Vec<Option<(Name<'a>, Json<'a>)>>,
-    index: HashMap<Cow<'a, [u8]>, usize>,
+    /// By the serial number of the written member. New ones follow those, and a removed one has no value.
+    reached: BTreeMap<u32, (Name<'a>, Option<Json<'a>>)>,
+    places: HashMap<Cow<'a, [u8]>, u32>,
+    /// The written members by name, after [`SEARCHES_MAX`] searches.
+    index: HashMap<Cow<'a, [u8]>, Value<'a>>,
     searches: u8,
 }
 
@@ -51,14 +54,11 @@ impl<'a> Json<'a> {
         if let Json::Text(value) = *self
             && value.is_container()
         {
-            let count = value.children().count();
-            budget.spend(size_of::<Object>() + count * size_of::<(Name, Json)>())?;
+            budget.spend(size_of::<Object>() + value.children().count() * size_of::<(Name, Json)>())?;
             *self = if value.kind() == Kind::Array {
                 Json::Array(value, value.children().map(Json::Text).collect())
             } else {
-                let mut members = Vec::with_capacity(count);
-                members.extend(value.children().map(|member| Some((Name::Kept(member), Json::Text(member)))));
-                Json::Object(Box::new(Object { written: Some(value), members, ..Object::default() }))
+                Json::Object(Box::new(Object { written: Some(value), ..Object::default() }))
             };
         }
         Ok(self)
@@ -95,10 +95,13 @@ impl<'a> Json<'a> {
             }
             Json::Object(object) => {
                 let written = object.written.map_or(0, |written| written.text().len());
-                budget.spend(size_of::<Object>() + size_of_val(&object.members[..]) + written)?;
-                object.members.iter().flatten().try_for_each(|(name, value)| {
+                let entries = object.reached.len() + object.index.len();
+                budget.spend(
+                    size_of::<Object>() + entries * size_of::<(Name, Json)>() + written * byte_cost.max(1),
+                )?;
+                object.reached.values().try_for_each(|(name, value)| {
                     budget.spend(name.decoded().len() * byte_cost)?;
-                    value.pay_for_opened(depth + 1, byte_cost, budget)
+                    value.iter().try_for_each(|value| value.pay_for_opened(depth + 1, byte_cost, budget))
                 })
             }
         }
@@ -113,46 +116,32 @@ impl<'a> Json<'a> {
             Json::Array(written, elements) => {
                 write_container(Kind::Array, Some(*written), elements, out, Json::write)
             }
-            Json::Object(object) => {
-                let members = object.members.iter().flatten();
-                write_container(Kind::Object, object.written, members, out, |(name, value), out| {
-                    match *name {
-                        Name::Kept(member) => write_name(member, out),
-                        Name::Merged(member) => {
-                            write_new_name(member.name_and_colon().0, object.written, out)
-                        }
-                        Name::Added(name) => {
-                            write_new_name(
-                                serde_json::Value::from(name).to_string().as_bytes(),
-                                object.written,
-                                out,
-                            );
-                        }
-                    }
-                    value.write(out)
-                })
-            }
+            Json::Object(object) => object.write(out),
         }
     }
 }
 
 impl<'a> Object<'a> {
-    fn place(&mut self, name: &[u8]) -> Option<usize> {
-        let members = self.members.iter().enumerate();
-        let mut names = members.filter_map(|(place, member)| Some((member.as_ref()?.0.decoded(), place)));
-        self.searches = self.searches.saturating_add(1);
-        if self.searches < SEARCHES_MAX {
-            return names.find(|(other, _)| **other == *name).map(|(_, place)| place);
+    /// Returns the value of a member that exists or was removed.
+    fn reach(&mut self, name: &[u8]) -> Option<&mut Option<Json<'a>>> {
+        if !self.places.contains_key(name) {
+            let mut members = self.written?.children();
+            self.searches = self.searches.saturating_add(1);
+            if self.searches == SEARCHES_MAX {
+                self.index.extend(members.by_ref().map(|member| (member.name(), member)));
+            }
+            let member = match self.searches {
+                ..SEARCHES_MAX => members.find(|member| *member.name() == *name)?,
+                _ => *self.index.get(name)?,
+            };
+            self.places.insert(member.name(), member.serial());
+            self.reached.insert(member.serial(), (Name::Kept(member), Some(Json::Text(member))));
         }
-        if self.searches == SEARCHES_MAX {
-            self.index = names.collect();
-        }
-        self.index.get(name).copied()
+        Some(&mut self.reached.get_mut(&self.places[name])?.1)
     }
 
     pub(super) fn get_mut(&mut self, name: &[u8]) -> Option<&mut Json<'a>> {
-        let place = self.place(name)?;
-        Some(&mut self.members[place].as_mut()?.1)
+        self.reach(name)?.as_mut()
     }
 
     /// Replaces a member's value, or appends the member.
@@ -161,14 +150,53 @@ impl<'a> Object<'a> {
             *present = value;
             return;
         }
-        if self.searches >= SEARCHES_MAX {
-            self.index.insert(name.decoded(), self.members.len());
-        }
-        self.members.push(Some((name, value)));
+        let place = self.reached.last_key_value().map_or(0, |(last, _)| last + 1).max(self.first_new_place());
+        self.places.insert(name.decoded(), place);
+        self.reached.insert(place, (name, Some(value)));
     }
 
     pub(super) fn remove(&mut self, name: &[u8]) -> Option<Json<'a>> {
-        let place = self.place(name)?;
-        Some(self.members[place].take()?.1)
+        self.reach(name)?.take()
+    }
+
+    fn first_new_place(&self) -> u32 {
+        self.written.map_or(0, |written| written.inner_serials().end)
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Result<(), Error> {
+        let replaced = self.reached.values().map(|member| match member {
+            (Name::Kept(old), Some(new)) => Some((*old, new)),
+            _ => None,
+        });
+        if let (Some(written), Some(replaced)) = (self.written, replaced.collect::<Option<Vec<_>>>()) {
+            // No member has come or gone, so all that lies between the new values stays.
+            let mut rest = written.text();
+            for (old, new) in replaced {
+                let range = rest.subslice_range(old.text()).expect("the members are in their order");
+                out.extend_from_slice(&rest[..range.start]);
+                new.write(out)?;
+                rest = &rest[range.end..];
+            }
+            out.extend_from_slice(rest);
+            return Ok(());
+        }
+        let written = self.written.into_iter().flat_map(Value::children).filter_map(|member| {
+            match self.reached.get(&member.serial()) {
+                Some((name, value)) => Some((*name, Cow::Borrowed(value.as_ref()?))),
+                None => Some((Name::Kept(member), Cow::Owned(Json::Text(member)))),
+            }
+        });
+        let new = self.reached.range(self.first_new_place()..);
+        let new = new.filter_map(|(_, (name, value))| Some((*name, Cow::Borrowed(value.as_ref()?))));
+        write_container(Kind::Object, self.written, written.chain(new), out, |(name, value), out| {
+            match name {
+                Name::Kept(member) => write_name(member, out),
+                Name::Merged(member) => write_new_name(member.name_and_colon().0, self.written, out),
+                Name::Added(name) => {
+                    write_new_name(serde_json::Value::from(name).to_string().as_bytes(), self.written, out);
+                }
+            }
+            value.write(out)
+        })
     }
 }

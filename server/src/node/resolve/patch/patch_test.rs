@@ -60,6 +60,8 @@ fn json_patches() {
         assert_eq!(patched(JsonPatch, r#"{"z":[1.0,2],"a/~":0}"#, &patch), expected, "{patch}");
     }
     assert_eq!(patched(JsonPatch, "", "[]"), "conflict");
+    let there_and_back = r#"[{"op":"move","from":"/a","path":"/c"},{"op":"move","from":"/c","path":"/a"}]"#;
+    assert_eq!(patched(JsonPatch, r#"{"a": 1.0, "b": 2}"#, there_and_back), r#"{"b": 2, "a": 1.0}"#);
 }
 
 #[test]
