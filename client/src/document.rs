@@ -42,10 +42,7 @@ impl Document {
 
     /// Returns the document, or `None` for a missing key. Fails with [`Error::Unresolved`] if it has siblings.
     pub async fn get(&self) -> Result<Option<Value>, Error> {
-        match self.keyspace.get(&self.key).await?.value()? {
-            Some(value) => Ok(Some(parse(value)?)),
-            None => Ok(None),
-        }
+        self.keyspace.get(&self.key).await?.value()?.map(|value| parse(value)).transpose()
     }
 
     /// Reads the document (`{}` if it is missing), lets `edit` change it, and writes it back. What it leaves
@@ -84,7 +81,7 @@ fn rewritten<E: From<Error>>(
     stored: &[Bytes],
     change: impl FnOnce(Vec<Value>) -> Result<Value, E>,
 ) -> Result<Bytes, E> {
-    let documents = stored.iter().map(|value| parse(value)).collect::<Result<Vec<_>, _>>()?;
+    let documents = stored.iter().map(|value| parse_for_edit(value)).collect::<Result<Vec<_>, _>>()?;
     let encoded = Vec::from_iter(documents.iter().map(encode));
     let edited = encode(&change(documents)?);
     let sources =
@@ -100,11 +97,17 @@ fn encode(document: &Value) -> Vec<u8> {
 }
 
 fn parse(text: &[u8]) -> Result<Value, Error> {
-    let document = merganser_json::parse(text).map_err(|invalid| Error::InvalidValue {
-        kind: "malformed".into(),
-        reason: format!("the value is invalid: {}", invalid.message),
-    })?;
+    serde_json::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)).map_err(malformed)
+}
+
+/// Also accepts what a `Value` cannot hold, because the stored bytes stay unless the edit changes them.
+fn parse_for_edit(text: &[u8]) -> Result<Value, Error> {
+    let document = merganser_json::parse(text).map_err(|invalid| malformed(invalid.message))?;
     Ok(decode(document.root()))
+}
+
+fn malformed(why: impl fmt::Display) -> Error {
+    Error::InvalidValue { kind: "malformed".into(), reason: format!("the value is invalid: {why}") }
 }
 
 /// Returns the nearest `Value`. serde_json's own parser refuses half a surrogate pair, and numbers such as `1e400`.
@@ -116,5 +119,16 @@ fn decode(value: merganser_json::Value<'_>) -> Value {
         Kind::String => lossy(&value.string().unwrap_or_default()).into(),
         Kind::Number | Kind::Literal => serde_json::from_slice(value.text())
             .unwrap_or_else(|_| if value.text().starts_with(b"-") { f64::MIN } else { f64::MAX }.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_invents_no_value_and_accepts_a_name_twice() {
+        assert!(parse(b"[1e400]").is_err());
+        assert_eq!(parse("\u{feff}{\"a\":1,\"a\":2}".as_bytes()).unwrap(), serde_json::json!({"a": 2}));
     }
 }
