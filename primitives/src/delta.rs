@@ -12,6 +12,7 @@
 
 use crate::wire::{Writer, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
+use std::ops::Range;
 
 /// The source is indexed at multiples of this offset, and shorter matches are not used.
 const BLOCK_BYTES: usize = 16;
@@ -24,6 +25,8 @@ const SAVING_MIN: usize = 4;
 const SAMPLES: usize = 8;
 /// The delta of a small edit fits in a buffer of this size.
 const USUAL_DELTA_BYTES: usize = 256;
+/// [`apply_all`] copies a value once it has this many pieces.
+const PIECES_MAX: usize = 512;
 
 /// Returns the delta that turns `source` into `target`.
 pub fn between(source: &[u8], target: &[u8]) -> Bytes {
@@ -80,15 +83,11 @@ fn encode(source: &[u8], target: &[u8], index: &Index) -> Bytes {
 
 /// Applies a delta to `source`. Returns `None` if it is malformed, or if its result exceeds `bytes_max`.
 pub fn apply(source: &[u8], mut delta: &[u8], bytes_max: usize) -> Option<Bytes> {
-    let number = |delta: &mut &[u8]| usize::try_from(take_varint(delta)?).ok();
-    let length = number(&mut delta).filter(|length| *length <= bytes_max)?;
+    let length = take_size(&mut delta).filter(|length| *length <= bytes_max)?;
     let mut target = Vec::with_capacity(length);
     while !delta.is_empty() {
-        let literal_bytes = number(&mut delta)?;
-        let literal = delta.split_off(..literal_bytes)?;
-        let copied_bytes = number(&mut delta)?;
-        let from = if copied_bytes > 0 { number(&mut delta)? } else { 0 };
-        let copied = source.get(from..from.checked_add(copied_bytes)?)?;
+        let (literal, copied) = take_instruction(&mut delta)?;
+        let copied = source.get(copied)?;
         if literal.len() + copied.len() > length - target.len() {
             return None;
         }
@@ -96,6 +95,66 @@ pub fn apply(source: &[u8], mut delta: &[u8], bytes_max: usize) -> Option<Bytes>
         target.extend_from_slice(copied);
     }
     (target.len() == length).then(|| target.into())
+}
+
+/// Applies deltas one after another. Until the end, it only tracks which pieces of `source` and of the deltas make up the
+/// result, so a long chain of small edits does not copy a large value for each.
+pub fn apply_all<'a>(
+    mut source: Bytes,
+    deltas: impl Iterator<Item = &'a [u8]>,
+    bytes_max: usize,
+) -> Option<Bytes> {
+    let mut deltas = deltas.peekable();
+    while deltas.peek().is_some() {
+        let mut pieces = vec![(source.len(), &source[..])];
+        while pieces.len() < PIECES_MAX
+            && let Some(delta) = deltas.next()
+        {
+            pieces = apply_to_pieces(&pieces, delta, bytes_max)?;
+        }
+        source = Vec::from_iter(pieces.iter().map(|(_, piece)| *piece)).concat().into();
+    }
+    Some(source)
+}
+
+/// Like [`apply`], for values that consist of pieces. Each piece comes with the offset of its end.
+fn apply_to_pieces<'a>(
+    source: &[(usize, &'a [u8])],
+    mut delta: &'a [u8],
+    bytes_max: usize,
+) -> Option<Vec<(usize, &'a [u8])>> {
+    let length = take_size(&mut delta).filter(|length| *length <= bytes_max)?;
+    let (mut target, mut written) = (Vec::with_capacity(source.len() + 2), 0);
+    let mut push = |piece: &'a [u8]| {
+        written += piece.len();
+        target.extend((!piece.is_empty()).then_some((written, piece)));
+        (written <= length).then_some(())
+    };
+    while !delta.is_empty() {
+        let (literal, mut copied) = take_instruction(&mut delta)?;
+        push(literal)?;
+        let mut pieces = source[source.partition_point(|(end, _)| *end <= copied.start)..].iter();
+        while !copied.is_empty() {
+            let (end, piece) = pieces.next()?;
+            let (start, upto) = (end - piece.len(), copied.end.min(*end));
+            push(&piece[copied.start - start..upto - start])?;
+            copied.start = upto;
+        }
+    }
+    (written == length).then_some(target)
+}
+
+fn take_size(delta: &mut &[u8]) -> Option<usize> {
+    usize::try_from(take_varint(delta)?).ok()
+}
+
+/// Returns a literal, and the part of the source that follows it.
+fn take_instruction<'a>(delta: &mut &'a [u8]) -> Option<(&'a [u8], Range<usize>)> {
+    let literal_bytes = take_size(delta)?;
+    let literal = delta.split_off(..literal_bytes)?;
+    let copied_bytes = take_size(delta)?;
+    let from = if copied_bytes > 0 { take_size(delta)? } else { 0 };
+    Some((literal, from..from.checked_add(copied_bytes)?))
 }
 
 fn put_instruction(delta: &mut BytesMut, literal: &[u8], from: usize, copied: usize) {

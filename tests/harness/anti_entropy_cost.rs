@@ -88,6 +88,7 @@ fn state(number: u32, again: bool) -> KeyState {
         expires_at: None,
         created: Millis(0),
         ancestry: None,
+        log: None,
     };
     let (first, second) = (2 * u64::from(number) + 1, 2 * u64::from(number) + 2);
     let mut siblings = Siblings::default();

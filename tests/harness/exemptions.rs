@@ -75,7 +75,7 @@ pub enum Exemption {
     LagInMove,
     /// inspect-conflicts.md: after a read had merged, a node stopped or counted an entry that it could not log.
     MergeNotLogged,
-    /// documents.md, "Deletes, blind puts and busy keys": a put waited for half of its timeout.
+    /// limitations.md, "Documents": a put waited for half of its timeout.
     BusyDocument,
     /// api.md, "Retries": the retry may have reached no replica that had its first attempt.
     FirstAttemptUnreachable,
@@ -98,26 +98,20 @@ pub enum Exemption {
     RemovalUndecidable,
     /// P4: a resolution was stored while the delete was on its way, without ancestors.
     ResolutionRacedDelete,
-    /// documents.md, "Resent edits": an edit was stored again, under another request id or without the mark of a retry.
-    EditResent,
     /// retries.md, "Limits": clients have used two copies of an edit, so it takes the place of either.
     StoredTwice,
-    /// reference/limitations.md, "Joins that choose an order": no node has the value from which a concurrent put was made.
-    StepNotKept,
-    /// reference/limitations.md, "Joins that choose an order": the winner changed, and a third coordinator had written.
-    ThirdCoordinator,
+    /// limitations.md: the put that created a document was resent under another request id, after a delete.
+    CreationResent,
+    /// limitations.md, "Joins of documents": retries have crossed, and the join was reported as a guess.
+    RetriesCrossed,
     /// plugins.md: a report has only the first 64 discarded paths. The conflict log still has the edit as an input.
     ReportFull,
     /// documents.md, "When readers get siblings": a client could not send the base of its put.
     BaseNotSent,
-    /// P1, and "Limits" in documents.md: a client has built on an edit that was then lost with a disk.
+    /// P1, and "Documents" in limitations.md: a client has built on an edit that was then lost with a disk.
     BaseLostWithDisk,
-    /// documents.md, "When readers get siblings": two clients resolved the same siblings without a condition.
+    /// limitations.md, "Joins that leave siblings": two clients resolved the same siblings without a condition.
     ResolvedTwice,
-    /// ancestors.md, "Eras": a client's unconditional resolution began an era, which a concurrent write lacks.
-    ResolutionBeganEra,
-    /// errors.md, `Stale`: a conditional put resolves siblings that build on writes which a node has not received.
-    ResolutionAhead,
     /// P2: a patch was retried while its document had an edit whose request had not arrived.
     RetriedPatchInDoubt,
 }

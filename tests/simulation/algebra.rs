@@ -57,6 +57,7 @@ fn version(dot: Dot, stamp: Stamp, tombstone: bool) -> Version {
         expires_at,
         created: Default::default(),
         ancestry: None,
+        log: None,
     }
 }
 

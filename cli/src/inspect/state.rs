@@ -183,7 +183,10 @@ fn version_text(version: &Version) -> String {
     let ancestry = version.ancestry.as_ref().map_or_else(String::new, |it| {
         format!("  lineage {}  ancestors {}", dots(&it.lineage.dots), size(it.past.len() as u64))
     });
-    format!("{content} at {}.{}{expires}{merged}{ancestry}", version.stamp.millis, version.stamp.logical)
+    let log = version.log.as_ref().map_or_else(String::new, |it| {
+        format!("  edits {}  log {}", dots(&it.dots), size((it.head.len() + it.body.len()) as u64))
+    });
+    format!("{content} at {}.{}{expires}{merged}{ancestry}{log}", version.stamp.millis, version.stamp.logical)
 }
 
 fn version_json(dot: &str, version: &Version) -> Value {
@@ -203,6 +206,10 @@ fn version_json(dot: &str, version: &Version) -> Value {
             "era": ancestry.lineage.era.map(era),
             "lineage": dots(&ancestry.lineage.dots),
             "past_bytes": ancestry.past.len(),
+        })),
+        "edit_log": version.log.as_ref().map(|log| json!({
+            "edits": dots(&log.dots),
+            "bytes": log.head.len() + log.body.len(),
         })),
     })
 }
@@ -248,6 +255,7 @@ mod tests {
                 expires_at: None,
                 created: Default::default(),
                 ancestry: None,
+                log: None,
             };
             siblings.write(&DotSet::new(), dot, 0, version);
         }

@@ -35,7 +35,7 @@ const (
 	CommonAncestor_KIND_VALUE CommonAncestor_Kind = 2
 	// Both sides descend from several concurrent values, which the plugin merges first.
 	CommonAncestor_KIND_MERGED CommonAncestor_Kind = 3
-	// The writes that one version lacks are applied to it in several steps. This is then the only ancestor.
+	// The edits of a document's versions are replayed in several steps. This is then the only ancestor.
 	CommonAncestor_KIND_REPLAYED CommonAncestor_Kind = 4
 )
 

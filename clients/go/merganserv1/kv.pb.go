@@ -2110,6 +2110,7 @@ type PutRequest struct {
 	//
 	// With the context of a put's reply, the base is the value of that put. If the keyspace merges at write and
 	// the get returned several siblings, the base may be the client's own resolution of them, before its edit.
+	// There, a put with a base and without a condition is also merged if its context is missing or invalid.
 	Base []byte `protobuf:"bytes,16,opt,name=base,proto3,oneof" json:"base,omitempty"`
 	// The Unix time, in milliseconds, from which the value reads as deleted. 0 = never. It overrides `ttl_ms`.
 	// To keep a value's expiry whatever the client's clock says, send its `Sibling.expires_at_ms`.

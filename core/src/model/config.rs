@@ -6,7 +6,7 @@ use crate::base::id::{NodeId, PluginHash};
 use crate::base::mutant::{Mutant, MutantSource};
 use crate::base::ring::{FALLBACKS_MAX, RingNode};
 use crate::model::catalog::{PluginEntry, PluginRef, Protocol};
-use crate::model::version::done::RETRY_WINDOW_MS;
+use crate::model::version::causal::done::RETRY_WINDOW_MS;
 use std::collections::BTreeMap;
 
 /// A member of the cluster.
@@ -121,6 +121,8 @@ pub struct Config {
     pub view_cache_bytes: usize,
     /// Size of the cache of recent values that serve as bases of three-way merges.
     pub base_cache_bytes: usize,
+    /// The budget of a document's edit log in bytes, besides four times the document's size.
+    pub edit_log_bytes: usize,
     /// Maximum number of keys that are scheduled for write-back.
     pub write_back_keys_max: usize,
     /// The interval between scrub passes (see `scrub`).
@@ -181,6 +183,7 @@ impl Config {
             rewritten_bytes_max: 0,
             view_cache_bytes: 16 << 20,
             base_cache_bytes: 16 << 20,
+            edit_log_bytes: 512 << 10,
             write_back_keys_max: 100_000,
             scrub_period_ms: 7 * 24 * 3_600_000,
             scrub_bytes_per_s: 4 << 20,

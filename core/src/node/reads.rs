@@ -76,11 +76,6 @@ impl Node {
                         component.store_resolution(ctx, cluster_view, looked, answer)
                     })
                 }
-                Action::Search(read, missing) => {
-                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
-                        component.search_before_write_back(ctx, cluster_view, &read, missing)
-                    })
-                }
                 Action::Log(resolved) => self.enter_coordinator(now, effects, |component, ctx, _| {
                     component.log_resolution(ctx, resolved)
                 }),

@@ -167,9 +167,8 @@ impl Node {
         while let Some(admitted) = self.enter_writes(now, effects, |component, ctx, cluster_view| {
             component.write_backs.next_read(ctx, cluster_view)
         }) {
-            let goal = Goal::WriteBack { gone: self.writes.not_found(&admitted.target) };
             self.enter_reads(now, effects, |component, ctx, cluster_view| {
-                component.begin(ctx, cluster_view, admitted, goal, Coverage::default(), false)
+                component.begin(ctx, cluster_view, admitted, Goal::WriteBack, Coverage::default(), false)
             });
         }
     }

@@ -5,7 +5,7 @@ use crate::model::plugin::PluginAnswer;
 use crate::model::quorum::{Need, Requirement};
 use crate::model::request::{Level, Problem, Want, WriteId};
 use crate::model::target::Target;
-use crate::model::version::{Ballot, DotSet, KeyState};
+use crate::model::version::{Ballot, KeyState};
 use crate::request_path::origin::Origin;
 use bytes::Bytes;
 
@@ -33,8 +33,8 @@ pub(crate) enum Goal {
     Outcome(WriteId),
     /// A read that precedes the given write to the same key.
     PreRead { write: OpId },
-    /// The owner's read before it writes back a resolution. It knows that no other node has the writes `gone`.
-    WriteBack { gone: DotSet },
+    /// The owner's read before it writes back a resolution.
+    WriteBack,
 }
 
 /// The result of an internal read that this node made for one of its writes.

@@ -2,7 +2,8 @@
 
 use crate::base::id::{Dot, Millis, RequestId};
 use crate::model::request::{Basis, Operation, Request};
-use crate::model::version::{Done, EditId, KeyState, Past, RequestMark, Stamp, rank_of_retry};
+use crate::model::version::edit_log::EditLog;
+use crate::model::version::{Done, EditId, KeyState, RequestMark, Siblings, Stamp, rank_of_retry};
 use crate::runtime::draft::Issued;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -98,12 +99,12 @@ impl Attempt {
     }
 }
 
-/// Looks for an edit in the live versions of a document, which remember it far longer than its request's mark.
-pub(crate) fn find_edit(edit: EditId, pasts: &[Past]) -> Option<Issued> {
-    pasts.iter().filter(|past| past.edits.contains(edit)).find_map(|past| {
-        let version = &past.ancestors()[0];
-        Some(of_sibling(version.dot?, version.stamp))
-    })
+/// Returns the unexpired version of a document that has this edit. It remembers that far longer than a request's mark.
+pub(crate) fn find_edit(edit: EditId, siblings: &Siblings, wall: Millis) -> Option<Issued> {
+    let mut versions =
+        siblings.visible().chain(siblings.iter()).filter(|(_, version)| !version.is_expired(wall));
+    let (dot, version) = versions.find(|version| EditLog::of([*version].into_iter()).has(edit))?;
+    Some(of_sibling(*dot, version.stamp))
 }
 
 /// Returns a short hash of the context token of a put or delete.
@@ -122,6 +123,6 @@ pub(crate) fn context_hash(request: &Request) -> u16 {
 }
 
 /// Siblings are looked up by their dot, so the span need not be the exact one.
-fn of_sibling(dot: Dot, stamp: Stamp) -> Issued {
+pub(crate) fn of_sibling(dot: Dot, stamp: Stamp) -> Issued {
     Issued { dot, previous: dot.counter - 1, stamp }
 }

@@ -128,6 +128,7 @@ mod tests {
             expires_at,
             created: Millis(0),
             ancestry: None,
+            log: None,
         };
         Register::of(dot, version)
     }
@@ -179,6 +180,7 @@ mod tests {
             expires_at: expires_at.map(Millis),
             created: Millis(0),
             ancestry: None,
+            log: None,
         };
         for (expiries, expected) in [
             (vec![Some(70)], Some(70)),

@@ -2207,6 +2207,7 @@ pub struct PutRequest {
     ///
     /// With the context of a put's reply, the base is the value of that put. If the keyspace merges at write and
     /// the get returned several siblings, the base may be the client's own resolution of them, before its edit.
+    /// There, a put with a base and without a condition is also merged if its context is missing or invalid.
     #[prost(bytes = "bytes", optional, tag = "16")]
     pub base: ::core::option::Option<::prost::bytes::Bytes>,
     /// The Unix time, in milliseconds, from which the value reads as deleted. 0 = never. It overrides `ttl_ms`.
@@ -10057,7 +10058,7 @@ pub mod common_ancestor {
         Value = 2,
         /// Both sides descend from several concurrent values, which the plugin merges first.
         Merged = 3,
-        /// The writes that one version lacks are applied to it in several steps. This is then the only ancestor.
+        /// The edits of a document's versions are replayed in several steps. This is then the only ancestor.
         Replayed = 4,
     }
     impl Kind {

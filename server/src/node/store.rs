@@ -406,6 +406,7 @@ mod tests {
             expires_at: None,
             created: Default::default(),
             ancestry: None,
+            log: None,
         };
         let register = Register::of(Dot { actor: ActorId(1), counter: millis }, version);
         op(event::WriteOp::Merge { key: key.clone(), record: codec::record(&KeyState::Lww(register)) })

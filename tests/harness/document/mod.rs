@@ -1,12 +1,12 @@
 //! The documents that simulated clients edit, and their three-way merge.
 //!
-//! Each edit sets one field to its own id, and adds that id to a tally. Of two changes to a field, the later wins
+//! Each edit sets one field to its own id or removes it, and adds that id to a tally. Of two changes to a field, the later wins
 //! and the other is reported, as in `json-merge`. The tally merges as `left + right - base`, as a custom plugin
 //! might, so it shows an edit that was lost or applied twice even after its field was overwritten.
 //!
 //! ```text
 //!   document   2 │ number of fields │ (field, edit u16)… │ (edit u16, count)…
-//!   patch      field │ edit u16
+//!   patch      field, plus 128 for a removal │ edit u16
 //! ```
 //!
 //! `json` has the same documents for the real `json-merge`.
@@ -28,6 +28,7 @@ pub type Field = u8;
 
 const TAG: u8 = 2;
 const ENTRY_BYTES: usize = 3;
+const REMOVES: u8 = 128;
 
 /// A value in the keyspace `documents`.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -47,8 +48,12 @@ impl Document {
     }
 
     /// Applies an edit.
-    pub fn edit(&mut self, field: Field, edit: EditId) {
-        self.fields.insert(field, edit);
+    pub fn edit(&mut self, field: Field, edit: EditId, removes: bool) {
+        if removes {
+            self.fields.remove(&field);
+        } else {
+            self.fields.insert(field, edit);
+        }
         *self.tally.entry(edit).or_default() += 1;
         if let Some(items) = &mut self.items
             && !items.contains(&edit)
@@ -74,7 +79,7 @@ impl Document {
         }
         let mut bytes = BytesMut::from(&[TAG, self.fields.len() as u8][..]);
         for (field, edit) in &self.fields {
-            bytes.put(patch(*field, *edit));
+            bytes.put(patch(*field, *edit, false));
         }
         for (edit, count) in &self.tally {
             bytes.put_u16(*edit as u16);
@@ -89,7 +94,7 @@ impl Document {
         let (fields, tally) = entries.split_at_checked(usize::from(*field_count) * ENTRY_BYTES)?;
         let mut document = Document::default();
         for entry in fields.chunks(ENTRY_BYTES) {
-            let (field, edit) = decode_patch(entry)?;
+            let (field, edit, _) = decode_patch(entry)?;
             document.fields.insert(field, edit);
         }
         for mut entry in tally.chunks(ENTRY_BYTES) {
@@ -130,14 +135,15 @@ impl fmt::Debug for Document {
 }
 
 /// Returns the patch that applies an edit.
-pub fn patch(field: Field, edit: EditId) -> Bytes {
+pub fn patch(field: Field, edit: EditId, removes: bool) -> Bytes {
     let [high, low] = u16::try_from(edit).expect("a run has few requests").to_be_bytes();
-    Bytes::copy_from_slice(&[field, high, low])
+    Bytes::copy_from_slice(&[if removes { field + REMOVES } else { field }, high, low])
 }
 
-/// Parses a patch.
-pub fn decode_patch(mut patch: &[u8]) -> Option<(Field, EditId)> {
-    Some((patch.try_get_u8().ok()?, patch.try_get_u16().ok()?.into()))
+/// Returns a patch's field and edit, and whether it removes that field.
+pub fn decode_patch(mut patch: &[u8]) -> Option<(Field, EditId, bool)> {
+    let field = patch.try_get_u8().ok()?;
+    Some((field % REMOVES, patch.try_get_u16().ok()?.into(), field >= REMOVES))
 }
 
 /// Returns the edits that a report names as discarded.
@@ -151,8 +157,8 @@ pub fn answer(plugin: Plugin, call: &PluginCall) -> Option<PluginAnswer> {
         PluginCall::Validate { value, .. } => Document::decode(value).map(|_| PluginAnswer::Valid),
         PluginCall::Patch { document, patch, .. } => {
             let mut document = document.as_deref().map_or(Some(Document::empty(plugin)), Document::decode)?;
-            let (field, edit) = decode_patch(patch)?;
-            document.edit(field, edit);
+            let (field, edit, removes) = decode_patch(patch)?;
+            document.edit(field, edit, removes);
             Some(PluginAnswer::Value(document.encode()))
         }
         PluginCall::Resolve { key, siblings, bases } => {

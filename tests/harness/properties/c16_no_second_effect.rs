@@ -34,7 +34,7 @@ pub(super) fn on_state(history: &History, state: &KeyState, new: &[Dot]) -> Chec
     // An attempt with ancestors stays in the state, and is only hidden from readers.
     siblings
         .iter()
-        .filter(|(_, version)| version.ancestry.is_none())
+        .filter(|(_, version)| !version.has_history())
         .try_for_each(|(dot, _)| check_not_retried(history, siblings, *dot))
 }
 

@@ -32,8 +32,8 @@ fn needed_for(message: &Message) -> Option<Protocol> {
         }
         Message::Replicate { record, .. } | Message::Relay { record, .. } | Message::Hint { record, .. } => {
             let Ok(KeyState::Causal(siblings)) = codec::outline(&record.head) else { return None };
-            let has_creation = siblings.iter().any(|(_, version)| version.created > Millis(0));
-            (has_creation || siblings.done().iter().len() > DONE_USUAL).then_some(Protocol::V11)
+            let has_new_field = siblings.iter().any(|(_, it)| it.created > Millis(0) || it.log.is_some());
+            (has_new_field || siblings.done().iter().len() > DONE_USUAL).then_some(Protocol::V11)
         }
         _ => None,
     }

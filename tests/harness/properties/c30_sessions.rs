@@ -52,7 +52,10 @@ pub fn on_versions(history: &History, op: OpIndex, required: &Context, shown: &[
         None => required.seen.contains(*write),
     };
     for dot in shown {
-        if let Some(later) = history.came_after(*dot).into_iter().find(has_seen) {
+        let mut known = history.came_after(*dot).into_iter().filter(has_seen);
+        if let Some(later) =
+            known.find(|later| !super::c4_no_resurrection::has_overtaken(history, *later, *dot))
+        {
             let (old, new) = (history.name(*dot), history.name(later));
             return violated("C30", format!("op {op} returns {old}, but its session saw {new} replace it"));
         }

@@ -61,7 +61,7 @@ fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version)
             if fact.op.is_none() && version.receipt.is_none() {
                 return violated("C9", format!("{dot} belongs to neither a client request nor a resolution"));
             }
-            if let Some(op) = fact.op.filter(|_| version.ancestry.is_some()) {
+            if let Some(op) = fact.op.filter(|_| version.has_history()) {
                 history.attempts_with_ancestors.entry(op).or_default().push(dot);
             }
             if version.receipt.is_some() && version.ancestry.is_some() && !history.is_document(key) {

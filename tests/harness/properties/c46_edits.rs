@@ -2,14 +2,14 @@
 //! replaced, is in a sibling, or was reported as discarded and is in the conflict log (R23).
 //!
 //! The [`Ledger`] records what clients did and saw, and uses no context or lineage. Every document that is stored or
-//! shown must also have each of its edits once, together with the edits on which they were based, and must show no
-//! value that one of them replaced.
+//! shown must also have each of its edits once, together with the edits on which they were based once those have
+//! arrived, and must show no value that one of them replaced.
 
-use super::c57_nothing_returns::{Delete, Stored, may_span_join};
+use super::c57_nothing_returns::{Delete, Stored};
 use super::{Check, violated};
 use crate::document::{self, Document, EditId, Field};
 use crate::exemptions::Exemption;
-use crate::history::{Acknowledgement, History, KeyIndex, OpIndex};
+use crate::history::{History, KeyIndex, OpIndex};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::cluster::conflict::{Answer, LogEntry};
@@ -21,8 +21,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A client's change to one field.
 #[derive(Debug, Default)]
 pub struct Edit {
-    /// The field that it sets.
+    /// The field that it changes.
     pub field: Field,
+    /// Whether it removes the field instead of setting it.
+    pub removes: bool,
     /// The document that the client edited.
     pub base: Document,
     /// The other values that the client saw in siblings, and left out of `base`.
@@ -46,9 +48,6 @@ impl Edit {
     }
 }
 
-/// The key and dot of a version, and when a machine began to write it.
-pub type UnfinishedCopy = (KeyIndex, Dot, u64);
-
 /// The edits of a run, and what became of them.
 #[derive(Debug, Default)]
 pub struct Ledger {
@@ -56,12 +55,10 @@ pub struct Ledger {
     pub edits: BTreeMap<EditId, Edit>,
     /// The edit that each put or patch sends. Several requests send the same edit if it is resent.
     pub sent: BTreeMap<OpIndex, EditId>,
+    /// The writes that the context of each put has required.
+    pub needed: BTreeMap<OpIndex, DotSet>,
     /// The documents that coordinators stored, in that order.
     pub stored: Vec<Stored>,
-    /// For each version of a document, the machine and time of each write to a disk, including hints.
-    pub copies: BTreeMap<Dot, Vec<(usize, u64)>>,
-    /// By machine and ticket, the `copies` whose writes have not succeeded yet.
-    pub unfinished_copies: BTreeMap<(usize, u64), Vec<UnfinishedCopy>>,
     /// The versions that the trace has described.
     pub traced: BTreeSet<Dot>,
     /// The deletes that clients sent.
@@ -76,7 +73,7 @@ pub struct Ledger {
     pub awaited: BTreeMap<(KeyIndex, usize), (DotSet, u64)>,
     /// The edits that were stored without the value from which they were made, because their client sent none.
     pub without_parent: BTreeSet<EditId>,
-    /// The values that went into a join that was reported as a guess.
+    /// The edits in joins that were reported as guesses.
     pub guessed: BTreeSet<EditId>,
     /// The values that a patch found in the field that it sets.
     pub patched_over: BTreeSet<EditId>,
@@ -84,8 +81,8 @@ pub struct Ledger {
     logged: BTreeSet<EditId>,
     /// The values that a logged merge left out of its result, if its report had no room for more paths.
     logged_with_full_report: BTreeSet<EditId>,
-    /// The value that a field showed, by all its edits that the document had, and whether a third coordinator wrote.
-    winners: BTreeMap<Vec<EditId>, (EditId, bool)>,
+    /// The value that a field showed, by all its edits that the document had.
+    winners: BTreeMap<Vec<EditId>, EditId>,
 }
 
 impl Ledger {
@@ -94,7 +91,7 @@ impl Ledger {
         if let Some(delete) = self.deletes.get_mut(&op)
             && delete.dots.insert(dot)
         {
-            self.deleted.extend(&delete.edits);
+            self.deleted.extend(delete.edits.iter().chain(&delete.bases));
         }
     }
 
@@ -127,21 +124,19 @@ impl Ledger {
         })
     }
 
-    /// Returns how many actors have stored the edits of a document.
-    pub fn coordinators_of(&self, shown: &Document) -> usize {
-        let writes = self.stored.iter().filter(|write| write.edit.is_some_and(|edit| shown.has(edit)));
-        BTreeSet::from_iter(writes.map(|write| write.dot.actor)).len()
+    /// Returns whether a document's field is as this edit has left it.
+    pub fn is_in_force(&self, id: EditId, document: &Document) -> bool {
+        let edit = &self.edits[&id];
+        document.fields.get(&edit.field) == (!edit.removes).then_some(&id)
     }
 
-    /// Checks that an edit of another field does not change which edit of a field wins. This holds for two
-    /// coordinators, as in two datacenters without faults. If a node `may_fail_over`, there can be a third.
-    pub fn on_two_coordinators(&mut self, shown: &Document, may_fail_over: bool) -> Check {
-        let has_third = may_fail_over && self.coordinators_of(shown) > 2;
+    /// Checks that an edit of another field does not change which edit of a field wins.
+    pub fn on_winners(&mut self, shown: &Document) -> Check {
         for (field, winner) in &shown.fields {
             let rivals: Vec<EditId> =
                 shown.tally.keys().copied().filter(|edit| self.edits[edit].field == *field).collect();
-            let (earlier, had_third) = *self.winners.entry(rivals.clone()).or_insert((*winner, has_third));
-            if earlier != *winner && !Exemption::ThirdCoordinator.applies_if(had_third || has_third) {
+            let earlier = *self.winners.entry(rivals.clone()).or_insert(*winner);
+            if earlier != *winner {
                 let text =
                     format!("of the edits {rivals:?}, field {field} showed {earlier} and shows {winner}");
                 return violated("C46", text);
@@ -151,11 +146,16 @@ impl Ledger {
     }
 }
 
-/// Checks a document that a node stores or shows.
-pub fn on_document(history: &History, shown: &Document) -> Check {
+/// Checks a document that a node stores or shows, and that it has made of the writes `known`.
+pub fn on_document(history: &History, shown: &Document, known: &DotSet) -> Check {
     let ledger = &history.ledger;
     // A put that is concurrent with a delete brings back what the delete had seen, or part of it.
     let is_kept = |edit: &EditId| !ledger.deleted.contains(edit);
+    // An editor can bring an edit to a node before the edits on which it is based.
+    let is_on_its_way = |edit: &EditId| {
+        let is_known = |write: &Stored| write.edit == Some(*edit) && known.contains(write.dot);
+        ledger.unreceived.contains(edit) && !ledger.stored.iter().any(is_known)
+    };
     // A table by edit id, because every edit of every base is looked up.
     let mut has = vec![false; history.ops.len() + 1];
     for id in shown.tally.keys().filter(|id| shown.has(**id) && ledger.edits.contains_key(id)) {
@@ -165,19 +165,18 @@ pub fn on_document(history: &History, shown: &Document) -> Check {
         let Some(edit) = ledger.edits.get(id) else {
             return violated("C9", format!("{shown:?} has edit {id}, which no client made"));
         };
-        if *count > 1 && !may_apply_twice(history, *id) {
+        if *count > 1 {
             return violated("C46", format!("edit {id} was applied {count} times in {shown:?}"));
         }
-        if let Some(missing) = edit.base.tally.keys().find(|older| {
-            has.get(**older as usize) != Some(&true) && is_kept(older) && !was_lost(history, shown, **older)
-        }) {
+        if let Some(missing) =
+            edit.base.tally.keys().find(|older| {
+                has.get(**older as usize) != Some(&true) && is_kept(older) && !is_on_its_way(older)
+            })
+        {
             return violated("C46", format!("edit {id} was based on edit {missing}, which {shown:?} lacks"));
         }
-        let may_return = |old: &EditId| ledger.chosen.contains(old) || may_apply_twice(history, *old);
-        let is_back = |old: &EditId| shown.shows(*old) && is_kept(old) && !may_return(old);
-        if let Some(old) = edit.replaced().filter(is_back)
-            && !may_span_join(history, shown, *id, old)
-        {
+        let is_back = |old: &EditId| shown.shows(*old) && is_kept(old) && !ledger.chosen.contains(old);
+        if let Some(old) = edit.replaced().filter(is_back) {
             return violated("C46", format!("edit {id} replaced edit {old}, which is back in {shown:?}"));
         }
     }
@@ -191,40 +190,11 @@ fn check_items(history: &History, shown: &Document) -> Check {
     for id in shown.tally.keys().chain(items).filter(|id| !ledger.deleted.contains(id)) {
         let expected = usize::from(shown.has(*id) && !removed.contains(id));
         let found = items.iter().filter(|item| *item == id).count();
-        if found < expected || (found > expected && !may_apply_twice(history, *id)) {
+        if found != expected {
             return violated("C46", format!("item {id} occurs {found} times in {shown:?}"));
         }
     }
     Ok(())
-}
-
-/// Returns whether a client built on an edit that its next coordinator lacked, and whose copies were then lost (P1).
-fn was_lost(history: &History, shown: &Document, edit: EditId) -> bool {
-    let ledger = &history.ledger;
-    let is_of_edit = |ack: &&Acknowledgement| ledger.sent.get(&ack.op) == Some(&edit);
-    let mut acks = history.acknowledgements.iter().filter(is_of_edit).peekable();
-    let is_lost = if acks.peek().is_some() {
-        acks.all(|ack| history.is_excused(ack))
-    } else {
-        // A read can return an unacknowledged document. If all of it is then lost, nodes cannot tell it from one that
-        // was deleted and collected (docs/decisions/merging-at-write.md, "A collected document is not awaited").
-        let is_gone = |write: &Stored| {
-            write.has_lost_all_copies(history) && !write.document.tally.keys().any(|id| shown.has(*id))
-        };
-        let mut writes = ledger.stored.iter().filter(|write| write.edit == Some(edit)).peekable();
-        writes.peek().is_some() && writes.all(is_gone)
-    };
-    Exemption::BaseLostWithDisk.applies_if(ledger.unreceived.contains(&edit) && is_lost)
-}
-
-/// Returns whether an edit was resent in a case that docs/concepts/documents.md lists under "Resent edits".
-fn may_apply_twice(history: &History, id: EditId) -> bool {
-    let ledger = &history.ledger;
-    let writes = ledger.stored.iter().filter(|stored| stored.edit == Some(id));
-    let is_unmarked = |write: &&Stored| write.op.is_some_and(|op| history.ops[op].retried_us.is_none());
-    let is_resent = BTreeSet::from_iter(writes.clone().map(|write| write.op)).len() > 1
-        || writes.filter(is_unmarked).count() > 1;
-    Exemption::EditResent.applies_if(is_resent && ledger.unreceived.contains(&id))
 }
 
 /// Checks what the reply to a put says about its merge.
@@ -267,7 +237,8 @@ pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], live: &[Dot]
             }
             return violated("C46", format!("edit {edit} was acknowledged, and is not in {shown:?}"));
         }
-        let is_accounted_for = shown.iter().any(|document| document.shows(edit))
+        let is_accounted_for = ledger.edits[&edit].removes
+            || shown.iter().any(|document| document.shows(edit))
             || ledger.is_replaced(edit, is_present)
             || ledger.patched_over.contains(&edit)
             || ledger.logged.contains(&edit)

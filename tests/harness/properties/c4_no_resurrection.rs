@@ -6,13 +6,24 @@
 use super::{Check, Final, c4_lattices, violated};
 use crate::history::{History, KeyIndex};
 use merganser_core::base::id::{Dot, Millis};
-use merganser_core::model::version::{DotSet, KeyState, Stamp};
+use merganser_core::model::version::{DotSet, KeyState, Stamp, ancestors};
+
+/// Returns whether a document's `put` was stored where an `edit` that it had seen had not arrived. It then has only its
+/// own change, and C46 checks that the join of the two keeps their order.
+pub fn has_overtaken(history: &History, put: Dot, edit: Dot) -> bool {
+    history.ledger.stored.iter().any(|stored| stored.dot == put && !stored.lineage.contains(edit))
+}
 
 pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };
     for (dot, _) in siblings.visible() {
         let seen_by = history.superseders.get(dot).map_or(&[][..], Vec::as_slice);
-        if let Some(later) = seen_by.iter().find(|later| siblings.seen().contains(**later)) {
+        let has_overtaken = |later: Dot| match siblings.values().find(|(live, _)| *live == later) {
+            Some(put) if put.1.log.is_some() => !ancestors(put)[0].lineage.dots.contains(*dot),
+            _ => has_overtaken(history, later, *dot),
+        };
+        let mut known = seen_by.iter().filter(|later| siblings.seen().contains(**later));
+        if let Some(later) = known.find(|later| !has_overtaken(**later)) {
             let live = siblings.iter().any(|(other, _)| other == later);
             let property = if live { "C5" } else { "C4" };
             let (old, new) = (history.name(*dot), history.name(*later));

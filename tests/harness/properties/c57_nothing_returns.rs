@@ -9,7 +9,7 @@ use crate::document::{Document, EditId};
 use crate::exemptions::Exemption;
 use crate::history::{History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{Context, DotSet, Era, KeyState, Lineage, Stamp};
+use merganser_core::model::version::{Context, DotSet, KeyState, Stamp};
 use std::collections::BTreeSet;
 
 /// A client's delete of a document.
@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 pub struct Delete {
     /// The edits that the client had seen.
     pub edits: BTreeSet<EditId>,
+    /// The edits on which those were based, and that had not arrived where the client read.
+    pub bases: BTreeSet<EditId>,
     /// The dots under which it was stored.
     pub dots: BTreeSet<Dot>,
     /// The writes that it deletes.
@@ -27,9 +29,11 @@ pub struct Delete {
 
 impl Delete {
     /// Returns the delete of a client that has these documents and their context.
-    pub fn new(documents: &[Document], context: &Context) -> Delete {
-        let edits = documents.iter().flat_map(|document| document.tally.keys().copied()).collect();
-        Delete { edits, covered: context.seen.clone(), ..Delete::default() }
+    pub fn new(history: &History, documents: &[Document], context: &Context) -> Delete {
+        let edits = BTreeSet::from_iter(documents.iter().flat_map(|document| document.tally.keys().copied()));
+        let bases = edits.iter().flat_map(|edit| history.ledger.edits[edit].base.tally.keys().copied());
+        let bases = bases.filter(|base| !edits.contains(base)).collect();
+        Delete { edits, bases, covered: context.seen.clone(), ..Delete::default() }
     }
 
     /// Returns whether the delete has seen no attempt of an edit. Its document alone does not show that, because it
@@ -48,13 +52,12 @@ pub struct Stored {
     /// The edit that the write applied, or `None` for a resolution.
     pub edit: Option<EditId>,
     key: KeyIndex,
-    /// The machine that coordinated the write.
-    node: usize,
     /// The request, or `None` for a resolution.
     pub op: Option<OpIndex>,
     /// The stored value.
     pub document: Document,
-    lineage: DotSet,
+    /// The writes that it contains or has replaced.
+    pub lineage: DotSet,
     /// Whether the request had been neither stored nor retried before.
     is_first_attempt: bool,
     /// The edits that the coordinator had acknowledged before the request began, and still had.
@@ -84,7 +87,7 @@ impl Stored {
             }
         }
         let edit = fact.op.and_then(|op| ledger.sent.get(&op).copied());
-        Stored { dot, edit, key: fact.key, node, op: fact.op, document, lineage, is_first_attempt, found }
+        Stored { dot, edit, key: fact.key, op: fact.op, document, lineage, is_first_attempt, found }
     }
 
     /// Returns the other writes of the same edit.
@@ -92,29 +95,6 @@ impl Stored {
         let is_duplicate =
             |other: &&Stored| self.edit.is_some() && other.edit == self.edit && other.dot != self.dot;
         history.ledger.stored.iter().filter(is_duplicate)
-    }
-
-    /// Returns whether every disk that was given this write has since been lost. A later version is a copy too, unless
-    /// its coordinator knew the write only from a client.
-    pub(super) fn has_lost_all_copies(&self, history: &History) -> bool {
-        let is_lost = |holder: usize, from_us: u64, to_us: u64| {
-            history
-                .losses
-                .disk_losses()
-                .any(|(at_us, node)| node == holder && (from_us..=to_us).contains(&at_us))
-        };
-        let Some(issued_us) = history.issued_us(self.dot) else { return false };
-        let mut copies = vec![(self.node, issued_us)];
-        for write in history.ledger.stored.iter().filter(|write| write.key == self.key) {
-            let Some(made_us) = history.issued_us(write.dot) else { continue };
-            let had_copy = copies.iter().any(|&(node, at_us)| {
-                node == write.node && at_us <= made_us && !is_lost(node, at_us, made_us)
-            });
-            if write.dot == self.dot || (had_copy && write.lineage.contains(self.dot)) {
-                copies.extend(history.ledger.copies.get(&write.dot).into_iter().flatten().copied());
-            }
-        }
-        copies.iter().all(|&(node, at_us)| is_lost(node, at_us, u64::MAX))
     }
 
     fn is_first_attempt_of(&self, retry: &Stored) -> bool {
@@ -143,9 +123,7 @@ fn note_successor(history: &mut History, stored: &Stored) {
     let Some(edit) = stored.edit else { return };
     // Another attempt may edit the old document, at a node that has not received the delete.
     for delete in history.ledger.deletes.values_mut() {
-        if delete.edits.iter().any(|deleted| stored.document.has(*deleted))
-            && !delete.dots.iter().any(|dot| stored.lineage.contains(*dot))
-        {
+        if stored.document.tally.len() > 1 && !delete.dots.iter().any(|dot| stored.lineage.contains(*dot)) {
             delete.successors.remove(&edit);
         }
     }
@@ -219,7 +197,10 @@ fn survives(history: &History, write: &Stored, delete: &Delete) -> bool {
     match write.duplicates(history).find(|other| delete.covered.contains(other.dot)) {
         // It was merged with an edit that is concurrent with the delete, and that keeps the whole document.
         Some(_) if has_missed_edit() => true,
-        Some(deleted) => Exemption::EditResent.applies_if(write.op != deleted.op),
+        Some(deleted) => {
+            let is_creation = write.edit.is_some_and(|id| history.ledger.edits[&id].base.tally.is_empty());
+            Exemption::CreationResent.applies_if(is_creation && write.op != deleted.op)
+        }
         // A write-back has no edit of its own, so it survives only with one that it has joined.
         None if write.op.is_none() => {
             has_missed_edit() || history.ledger.stored.iter().any(is_surviving_input)
@@ -232,7 +213,9 @@ fn survives(history: &History, write: &Stored, delete: &Delete) -> bool {
 fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: &DotSet) -> Check {
     let ledger = &history.ledger;
     for write in ledger.stored.iter().filter(|write| write.key == key && known.contains(write.dot)) {
-        let Some(edit) = write.edit.filter(|edit| shown.has(*edit) && write.document.shows(*edit)) else {
+        let Some(edit) =
+            write.edit.filter(|edit| shown.has(*edit) && ledger.is_in_force(*edit, &write.document))
+        else {
             continue;
         };
         let Some(old) = shown.fields.get(&ledger.edits[&edit].field) else { continue };
@@ -241,6 +224,12 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
             || ledger.chosen.contains(old)
             || ledger.deleted.contains(old)
         {
+            continue;
+        }
+        // The edit that has replaced `old` may still be on its way, while an editor has brought this one.
+        let is_missing = |id: &EditId| ledger.unreceived.contains(id) && !shown.has(*id);
+        let mut missing = write.document.tally.keys().filter(|id| is_missing(id));
+        if missing.any(|id| ledger.edits[id].field == ledger.edits[&edit].field) {
             continue;
         }
         let is_unseen_copy = |copy: &Stored| {
@@ -252,9 +241,20 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         };
         // An edit that was stored twice takes effect at either place, unless one is an abandoned first attempt.
         let has_other_place = write.duplicates(history).any(|other| {
-            !(is_abandoned(history, other, write) || (other.document.has(*old) && other.document.shows(edit)))
+            !(is_abandoned(history, other, write)
+                || (other.document.has(*old) && ledger.is_in_force(edit, &other.document)))
         }) || ledger.stored.iter().any(is_unseen_copy);
-        if !Exemption::StoredTwice.applies_if(has_other_place) && !may_span_join(history, shown, edit, *old) {
+        // If retries have crossed, the value that this write has replaced may have been replayed before `old`.
+        let is_misplaced = |between: &Stored| {
+            let field = between.edit.filter(|id| *id != edit).map(|id| ledger.edits[&id].field);
+            field == Some(ledger.edits[&edit].field)
+                && write.lineage.contains(between.dot)
+                && between.duplicates(history).any(|other| !write.lineage.contains(other.dot))
+        };
+        let has_crossed = || ledger.guessed.contains(&edit) && ledger.stored.iter().any(is_misplaced);
+        if !Exemption::StoredTwice.applies_if(has_other_place)
+            && !Exemption::RetriesCrossed.applies_if(has_crossed())
+        {
             let name = history.name(write.dot);
             return violated(
                 "C57",
@@ -263,21 +263,6 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         }
     }
     Ok(())
-}
-
-/// Returns whether a document has a put that replay cannot apply by itself, and that is concurrent with `edit`.
-/// A join that brings `old` back must also have reported its guess.
-pub(super) fn may_span_join(history: &History, shown: &Document, edit: EditId, old: EditId) -> bool {
-    let ledger = &history.ledger;
-    let lacks = |one: EditId, other: EditId| {
-        ledger.stored.iter().any(|write| write.edit == Some(one) && !write.document.has(other))
-    };
-    let is_concurrent = |other: &EditId| shown.has(*other) && lacks(edit, *other) && lacks(*other, edit);
-    Exemption::StepNotKept.applies_if(
-        ledger.guessed.contains(&old)
-            && ledger.coordinators_of(shown) >= 3
-            && ledger.without_parent.iter().any(is_concurrent),
-    )
 }
 
 /// Returns whether `attempt` is the first attempt of `retry`, and no write has built on it alone.
@@ -293,28 +278,11 @@ fn is_abandoned(history: &History, attempt: &Stored, retry: &Stored) -> bool {
 
 /// Checks a key whose versions cannot be joined although all replicas have them.
 pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) -> Check {
-    let KeyState::Causal(siblings) = state else { return Ok(()) };
-    let (live, seen) = (state.live_dots(), siblings.seen());
+    let live = state.live_dots();
     let ledger = &history.ledger;
-    let lineages = Vec::from_iter(siblings.iter().map(|(dot, version)| Lineage::of_version(*dot, version)));
-    let began_unshared_era = |write: &Stored| {
-        let is_ancestor =
-            |other: &Stored| other.key == key && other.dot != write.dot && write.lineage.contains(other.dot);
-        !ledger.stored.iter().any(is_ancestor)
-            && lineages.iter().any(|lineage| {
-                lineage.dots.contains(write.dot)
-                    && matches!(lineage.era, Some(Era::Hash(_)))
-                    && lineages.iter().any(|other| other.era != lineage.era)
-            })
-    };
     let versions = Vec::from_iter(ledger.stored.iter().filter(|write| live.contains(&write.dot)));
     for write in ledger.stored.iter().filter(|write| write.key == key) {
         let Some(edit) = write.edit.map(|edit| &ledger.edits[&edit]) else { continue };
-        let has_edit = |version: &&Stored| write.edit.is_some_and(|id| version.document.has(id));
-        let is_built_on = versions.iter().any(has_edit) && !versions.iter().all(has_edit);
-        if Exemption::BaseLostWithDisk.applies_if(is_built_on && is_lost(history, write, seen)) {
-            return Ok(());
-        }
         // Only a write that some of the versions have and others lack needs to be joined.
         let holders = versions.iter().filter(|version| version.lineage.contains(write.dot)).count();
         if holders == 0 || holders == versions.len() {
@@ -327,25 +295,14 @@ pub fn on_unresolved_at_end(history: &History, key: KeyIndex, state: &KeyState) 
                 && !other.lineage.contains(write.dot)
                 && !write.lineage.contains(other.dot)
         };
-        let is_unconditional_resolution =
-            edit.resolves_siblings && write.op.is_some_and(|op| !history.ops[op].is_conditional);
         if Exemption::ResolvedTwice
                 .applies_if(edit.resolves_siblings && ledger.stored.iter().any(is_concurrent_resolution))
-            || Exemption::ResolutionBeganEra.applies_if(is_unconditional_resolution && began_unshared_era(write))
             // A stub sends no base, and a client that has merged siblings has no single value to send.
             || Exemption::BaseNotSent.applies_if(lacks_base)
-            || Exemption::EditResent.applies_if(write.duplicates(history).any(|other| other.op != write.op))
         {
             return Ok(());
         }
     }
     let names = Vec::from_iter(live.iter().map(|dot| history.name(*dot)));
     violated("C57", format!("key {key} stays unresolved, with the versions {names:?}"))
-}
-
-/// Returns whether the replicas have not `seen` a write, and a disk was lost after it was stored.
-fn is_lost(history: &History, write: &Stored, seen: &DotSet) -> bool {
-    !seen.contains(write.dot)
-        && !history.was_collected(write.key, write.dot, Stamp::default())
-        && history.lost_copy_after(write.key, write.dot)
 }

@@ -16,9 +16,9 @@ use crate::document::Document;
 use crate::exemptions::Exemption;
 use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
 use crate::properties::{
-    Check, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
-    c8_freshness, c9_no_phantom, c10_lww_maximum, c13_members, c14_progress, c20_clocks, c29_conditions,
-    c33_unnoticed, c58_checked_writes, violated,
+    Check, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c4_no_resurrection,
+    c5_no_false_concurrency, c8_freshness, c9_no_phantom, c10_lww_maximum, c13_members, c14_progress,
+    c20_clocks, c29_conditions, c33_unnoticed, c58_checked_writes, violated,
 };
 use crate::quorums::Quorum;
 use bytes::Bytes;
@@ -412,8 +412,11 @@ impl World {
         c5_no_false_concurrency::on_context(op, &seen.dots, &context.seen)?;
         self.check_presence(op, reply)?;
         let superseded = |dot: &Dot| self.history.superseders.get(dot).map_or(&[][..], Vec::as_slice);
+        let is_shown_with = |dot: Dot, later: Dot| {
+            seen.dots.contains(&later) && !c4_no_resurrection::has_overtaken(&self.history, later, dot)
+        };
         let older =
-            seen.dots.iter().find(|dot| superseded(dot).iter().any(|later| seen.dots.contains(later)));
+            seen.dots.iter().find(|dot| superseded(dot).iter().any(|later| is_shown_with(**dot, *later)));
         if let Some(dot) = older {
             violated(
                 "C4",

@@ -12,6 +12,7 @@ use crate::properties::{Check, c14_progress};
 use bytes::Bytes;
 use merganser_core::base::id::ClientTicket;
 use merganser_core::base::uptime::Uptime;
+use merganser_core::model::plugin::PatchFormat;
 use merganser_core::model::request::{Basis, Level, Operation, Outcome, Request, Sloppiness, Want};
 use merganser_core::protocol::event::Event;
 
@@ -97,8 +98,13 @@ impl World {
 
     /// Sends a client's next request, or retries its last one.
     pub(super) fn step_client(&mut self, client: usize) -> Check {
-        if let Some((op, request)) = self.clients[client].again.take() {
+        if let Some((mut op, mut request)) = self.clients[client].again.take() {
             self.count("retry");
+            let permille = self.options.resend_permille;
+            if permille > 0 && self.history.ledger.sent.contains_key(&op) && self.client_rng.chance(permille)
+            {
+                op = self.resend_with_new_id(op, &mut request);
+            }
             return self.attempt(Some(client), op, request);
         }
         if self.ops_left == 0 {
@@ -106,9 +112,28 @@ impl World {
             return Ok(());
         }
         let key = self.usual_document(client);
-        let (op, request) = self.next_request(client, key);
+        let (op, request) = self.next_request(client, key, None);
+        let back_us = self.back_us;
         self.attempt(Some(client), op, request)?;
+        if let Some(node) = self.isolated.filter(|_| self.back_us != back_us) {
+            self.burst(client, self.history.ops[op].key, node)?;
+        }
         self.pipeline(client, op)
+    }
+
+    /// Sends many patches to a coordinator that has just been isolated, and schedules their retries.
+    fn burst(&mut self, client: usize, key: KeyIndex, node: usize) -> Check {
+        if !self.history.is_document(key) || self.is_stub(Some(client)) {
+            return Ok(());
+        }
+        for _ in 0..self.options.burst.min(self.ops_left) {
+            self.count("patch in a burst");
+            let (op, request) = self.next_request(client, Some(key), Some(PatchFormat::MergePatch));
+            let (ticket, after) = (self.attempts.len() as u64, self.client_rng.below(REPEAT_US_MAX));
+            self.schedule(after, Due::Repeat { client, ticket });
+            self.send_to(node, Some(client), Wait::No, op, Request { level: Level::Keyspace, ..request })?;
+        }
+        Ok(())
     }
 
     /// Sends more requests for the same key through any nodes, without waiting for the first reply.
@@ -121,19 +146,25 @@ impl World {
             && self.client_rng.chance(self.options.pipeline_permille)
         {
             self.count("request beside another");
-            let (op, request) = self.next_request(client, Some(key));
+            let (op, request) = self.next_request(client, Some(key), None);
             self.attempt_async(client, op, request)?;
         }
         Ok(())
     }
 
-    /// Creates a client's next request, for `key` or for a random key.
-    fn next_request(&mut self, client: usize, key: Option<KeyIndex>) -> (OpIndex, Request) {
+    /// Creates a client's next request, for `key` or for a random key. With a format, it is a `patch` of a document.
+    fn next_request(
+        &mut self,
+        client: usize,
+        key: Option<KeyIndex>,
+        patch: Option<PatchFormat>,
+    ) -> (OpIndex, Request) {
         self.ops_left -= 1;
         let remembers = &self.clients[client].remembers;
         let mut plan =
             workload::plan(&self.options, &mut self.client_rng, &self.history, (client, key), remembers);
         if self.history.is_document(plan.key) {
+            plan.merge.patch = patch;
             self.plan_edit(client, &mut plan);
         }
         let op = self.history.begin(Op {
@@ -242,7 +273,7 @@ impl World {
         }
     }
 
-    /// Resends an acknowledged write.
+    /// Resends an acknowledged write, or a patch of a burst.
     pub(super) fn repeat(&mut self, client: usize, ticket: u64) -> Check {
         if !self.faults_enabled {
             return Ok(());
@@ -253,7 +284,12 @@ impl World {
         if self.history.ledger.sent.contains_key(&op) && self.client_rng.chance(500) {
             op = self.resend_with_new_id(op, &mut request);
         }
-        self.attempt_async(client, op, request)
+        if self.history.ops[op].acknowledged || self.history.ops[op].attempts == 0 {
+            return self.attempt_async(client, op, request);
+        }
+        let node = self.random_node(Some(client));
+        let node = self.route_with_isolations(op, node);
+        self.send_to(node, Some(client), Wait::No, op, request)
     }
 
     pub(super) fn attempt_at(

@@ -5,7 +5,7 @@ use crate::document::Document;
 use crate::history::KeyIndex;
 use merganser_core::base::id::Dot;
 use merganser_core::model::plugin::{Base, PluginCall, PluginSibling};
-use merganser_core::model::version::{KeyState, Past, Siblings, Version};
+use merganser_core::model::version::{KeyState, Siblings, Version, ancestors};
 
 impl World {
     /// Describes each version when a node first writes or sends it.
@@ -41,7 +41,7 @@ fn describe_state(siblings: &Siblings) -> String {
 
 fn describe_version(dot: Dot, version: &Version) -> String {
     let mut parts = vec![describe_value(version.content.value().map(|value| &value[..]))];
-    for kept in Past::of(dot, version).ancestors() {
+    for kept in ancestors(&(dot, version.clone())).iter().take(12) {
         let name = match kept.dot {
             _ if !kept.has_value => "delete".to_string(),
             Some(dot) => dot.to_string(),

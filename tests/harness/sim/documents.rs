@@ -16,13 +16,16 @@ use crate::properties::c46_edits::{self, Edit};
 use crate::properties::c57_nothing_returns::{self, Delete, Stored};
 use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
+use merganser_core::base::id::Dot;
 use merganser_core::base::mutant::Mutant;
 use merganser_core::model::plugin::{Base, PatchFormat, PluginCall};
 use merganser_core::model::request::{
     Basis, GetReply, Level, MergeOptions, Operation, Outcome, Problem, Request, Want, WriteReply,
 };
 use merganser_core::model::storage_key;
-use merganser_core::model::version::{Context, DotSet, Era, KeyState, Lineage, Past, Siblings, codec};
+use merganser_core::model::version::{
+    Context, DotSet, Era, KeyState, Lineage, Siblings, Version, ancestors, codec,
+};
 use merganser_core::services::handoff;
 
 /// The number of fields that all clients edit. Each also has one of its own.
@@ -49,8 +52,9 @@ impl Options {
         self.patch_permille = rng.below(3) * 100;
         self.repeat_permille = rng.below(3) * 100;
         self.watchers = u64::from(rng.chance(150));
+        self.tune_edits();
         if rng.chance(300) {
-            return self.tune_for_two_coordinators(rng);
+            return self.tune_for_steady_coordinators(rng);
         }
         self.blind_permille = self.blind_permille.min(30);
         self.delete_permille = if rng.chance(300) { 40 } else { 0 };
@@ -72,6 +76,7 @@ impl Options {
         (self.clients, self.keys) = (rng.between(3, 6), rng.between(1, 3));
         self.patch_permille = rng.below(3) * 200;
         self.tune_for_isolations(rng);
+        self.tune_edits();
         match rng.below(4) {
             // Editors save through any node, and so change the sides of a partition.
             0 => self.editors = rng.between(1, self.clients),
@@ -94,22 +99,31 @@ impl Options {
         }
     }
 
+    /// Adds removals of fields, resends without ids, and bursts.
+    fn tune_edits(&mut self) {
+        let rng = &mut SeededRng::new(self.seed).fork(41);
+        self.removal_permille = rng.below(3) * 150;
+        self.resend_permille = rng.below(3) * 250;
+        self.burst = [0, 0, 0, 0, 0, 5, 5, 70][rng.below(8) as usize];
+    }
+
     /// Returns the plugin that merges documents.
     pub(super) fn document_plugin(&self) -> Plugin {
         if self.json == 1 { Plugin::Json } else { Plugin::Documents }
     }
 
-    /// Creates the conditions under which no base may be lost: see [`Options::has_two_coordinators`].
-    fn tune_for_two_coordinators(&mut self, rng: &mut SeededRng) {
-        self.place_in_datacenters(2, rng);
+    /// Creates the conditions under which no base may be lost: see [`Options::has_steady_coordinators`].
+    fn tune_for_steady_coordinators(&mut self, rng: &mut SeededRng) {
+        self.place_in_datacenters(2 + self.seed % 2, rng);
         self.remove_faults();
         (self.local_clients, self.blind_permille, self.ancestors) = (1, 0, 16);
         (self.keys, self.operator_period_us) = (1, 0);
     }
 
-    /// Returns whether each of two datacenters has one coordinator for a key, which gets the base of every put.
-    fn has_two_coordinators(&self) -> bool {
-        (self.calm, self.datacenters, self.local_clients) == (1, 2, 1)
+    /// Returns whether each of several datacenters has one coordinator for a key, which gets the base of every put.
+    fn has_steady_coordinators(&self) -> bool {
+        (self.calm, self.local_clients) == (1, 1)
+            && self.datacenters > 1
             && [self.move_period_us, self.fewer_copies_permille, self.stubs] == [0; 3]
             && [self.blind_permille, self.delete_permille] == [0; 2]
     }
@@ -162,8 +176,10 @@ impl World {
         (plan.basis, plan.base, plan.seen, plan.at_least) =
             (Basis::Unsaid, None, Seen::default(), Vec::new());
 
-        let mut edit = Edit { field, base: Document::empty(options.document_plugin()), ..Edit::default() };
-        if rng.chance(options.patch_permille) {
+        let removes = options.removal_permille > 0 && rng.chance(options.removal_permille);
+        let mut edit =
+            Edit { field, removes, base: Document::empty(options.document_plugin()), ..Edit::default() };
+        if plan.merge.patch.is_some() || rng.chance(options.patch_permille) {
             plan.merge.patch = Some(PatchFormat::MergePatch);
         } else if rng.chance(options.blind_permille) {
             (plan.basis, edit.is_blind) = (Basis::Blind, true);
@@ -178,10 +194,13 @@ impl World {
             if rng.chance(options.delete_permille) {
                 plan.what = What::Delete;
                 let context = self.decode_context(plan.key, &memory.token).unwrap_or_default();
-                let delete = Delete::new(&memory.documents, &context);
+                let delete = Delete::new(&self.history, &memory.documents, &context);
                 self.history.ledger.deletes.insert(self.history.ops.len(), delete);
                 return;
             }
+            let context = self.decode_context(plan.key, &memory.token).unwrap_or_default();
+            self.history.ledger.needed.insert(self.history.ops.len(), context.required());
+            let rng = &mut self.client_rng;
             (edit.base, edit.passed_over) = resolve_by_hand(&self.history, edit.base, &memory.documents);
             edit.is_of_stub = is_stub;
             edit.resolves_siblings = memory.documents.len() > 1;
@@ -204,11 +223,12 @@ impl World {
             return;
         }
         let mut edited = edit.base.clone();
-        edited.edit(field, id);
+        edited.edit(field, id, removes);
         if let Some(items) = &mut edited.items {
             items.retain(|item| Some(*item) != edit.removed_item);
         }
-        let value = if plan.merge.patch.is_some() { document::patch(field, id) } else { edited.encode() };
+        let value =
+            if plan.merge.patch.is_some() { document::patch(field, id, removes) } else { edited.encode() };
         plan.what = What::Put(value, vec![id]);
         self.history.ledger.sent.insert(self.history.ops.len(), id);
         self.history.ledger.edits.insert(id, edit);
@@ -223,6 +243,7 @@ impl World {
         let again = self.history.begin(Op::new(client, key, what, seen, self.now_us));
         (*request_id, request.retry_of_ms_ago) = (History::request_id(again), None);
         self.history.ledger.sent.insert(again, self.history.ledger.sent[&op]);
+        self.history.ledger.needed.insert(again, self.history.ledger.needed[&op].clone());
         self.count("edit resent with a new id");
         again
     }
@@ -279,8 +300,10 @@ impl World {
     ) -> Result<Vec<Document>, Violation> {
         let values = reply.siblings.iter().filter_map(|sibling| sibling.content.as_deref());
         let shown: Vec<Document> = values.filter_map(Document::decode).collect();
+        // A sibling lacks the writes of the others.
+        let known = if shown.len() == 1 { context.seen.clone() } else { DotSet::new() };
         for document in &shown {
-            c46_edits::on_document(&self.history, document)?;
+            c46_edits::on_document(&self.history, document, &known)?;
         }
         if let [document] = &shown[..] {
             c57_nothing_returns::on_read(&self.history, self.history.ops[op].key, document, &context.seen)?;
@@ -292,15 +315,10 @@ impl World {
         {
             c46_edits::on_session(&self.history.ledger, op, &memory.documents, &shown)?;
         }
-        if self.options.has_two_coordinators() {
+        if self.options.has_steady_coordinators() {
             match &shown[..] {
                 [] => {}
-                [document] => {
-                    // A write that times out across a partitioned WAN makes its node avoid that coordinator.
-                    self.history
-                        .ledger
-                        .on_two_coordinators(document, self.options.wan_fault_period_us > 0)?;
-                }
+                [document] => self.history.ledger.on_winners(document)?,
                 _ => violated("C46", format!("op {op} is not resolved: {:?}", reply.resolution))?,
             }
         }
@@ -319,8 +337,11 @@ impl World {
             let base = &history.ledger.edits[edit].base;
             let (documents, writes) = self.stored_at(node, key);
             unreceived.extend(base.tally.keys().filter(|edit| !documents.iter().any(|it| it.has(**edit))));
+            // An edit may have arrived while the put was being merged.
+            let own = version.content.value().and_then(|value| Document::decode(value)).unwrap_or_default();
+            unreceived.extend(base.tally.keys().filter(|edit| siblings.len() > 1 && !own.has(**edit)));
             // The node may have applied a resent edit itself, while the base has it from another node's write.
-            let missing = Lineage::of_version(*dot, version).dots.minus(&writes);
+            let missing = writes_of(*dot, version).minus(&writes);
             for (_, write) in history.dots.iter().filter(|(dot, it)| it.key == key && missing.contains(**dot))
             {
                 unreceived.extend(write.op.and_then(|op| history.ledger.sent.get(&op).copied()));
@@ -338,14 +359,6 @@ impl World {
             && self.has_awaited_writes(attempt)
     }
 
-    /// Like [`World::is_patch_in_doubt`], for a conditional put that resolves siblings.
-    pub(super) fn is_resolution_ahead(&self, attempt: usize) -> bool {
-        let (op, ledger) = (self.attempts[attempt].op, &self.history.ledger);
-        self.history.ops[op].is_conditional
-            && ledger.sent.get(&op).is_some_and(|edit| ledger.edits[edit].resolves_siblings)
-            && self.has_awaited_writes(attempt)
-    }
-
     fn has_awaited_writes(&self, attempt: usize) -> bool {
         let entry = &self.attempts[attempt].entry;
         let mut waits = self.history.ledger.awaited.iter().filter(|((key, _), _)| *key == entry.key);
@@ -354,11 +367,14 @@ impl World {
 
     /// Records which writes a node's versions build on, until it has received them.
     fn note_awaited(&mut self, node: usize, key: KeyIndex, siblings: &Siblings) {
-        let (writes, at_us) = self.history.ledger.awaited.entry((key, node)).or_default();
+        let mut awaited = self.history.ledger.awaited.remove(&(key, node)).unwrap_or_default();
+        let (writes, at_us) = &mut awaited;
         if !writes.is_empty() {
             *at_us = self.now_us;
         }
         for (dot, version) in siblings.iter() {
+            let sent = self.history.dots[dot].op.and_then(|op| self.history.ledger.needed.get(&op));
+            writes.join(&sent.cloned().unwrap_or_default());
             let lineage = Lineage::of_version(*dot, version);
             writes.join(&lineage.dots);
             if let Some(Era::Submitted { merge, .. }) = lineage.era {
@@ -366,6 +382,7 @@ impl World {
             }
         }
         *writes = writes.minus(siblings.seen());
+        self.history.ledger.awaited.insert((key, node), awaited);
     }
 
     /// Returns the documents and the writes of a key that a node has, in its own copy and in hints.
@@ -382,14 +399,14 @@ impl World {
             let Ok(KeyState::Causal(siblings)) = codec::state(&record) else { continue };
             for (dot, version) in siblings.iter() {
                 documents.extend(version.content.value().and_then(|value| Document::decode(value)));
-                writes.join(&Lineage::of_version(*dot, version).dots);
+                writes.join(&writes_of(*dot, version));
             }
         }
         (documents, writes)
     }
 
     /// Returns whether an edit was refused because it had waited behind others of its key for half of its timeout
-    /// (docs/concepts/documents.md, "Deletes, blind puts and busy keys").
+    /// (docs/reference/limitations.md, "Documents").
     pub(super) fn has_waited_behind_edits(&self, attempt: usize) -> bool {
         let Attempt { op, entry, request, .. } = &self.attempts[attempt];
         let is_edit = |op: &OpIndex| self.history.ledger.sent.contains_key(op);
@@ -418,24 +435,24 @@ impl World {
             let Some(document) = version.content.value().and_then(|value| Document::decode(value)) else {
                 return violated("C9", format!("{dot} is not a document"));
             };
-            let lineage = Lineage::of_version(*dot, version).dots;
+            let lineage = writes_of(*dot, version);
             let stored = Stored::new(
                 &self.history,
                 node,
                 *dot,
                 document.clone(),
-                lineage,
+                lineage.clone(),
                 &self.stored_at(node, key).0,
             );
             let ledger = &mut self.history.ledger;
             if let Some(edit) = stored.edit
                 && (ledger.edits[&edit].resolves_siblings || ledger.edits[&edit].is_of_stub)
-                && !keeps_parent(&Past::of(*dot, version))
+                && !keeps_parent(*dot, version)
             {
                 ledger.without_parent.insert(edit);
             }
             c57_nothing_returns::on_stored(&mut self.history, stored)?;
-            c46_edits::on_document(&self.history, &document)?;
+            c46_edits::on_document(&self.history, &document, &lineage)?;
         }
         Ok(())
     }
@@ -445,18 +462,17 @@ impl World {
         self.trace_merge(call);
         let ledger = &mut self.history.ledger;
         if let PluginCall::Patch { document: Some(value), patch, .. } = call
-            && let (Some(document), Some((field, _))) =
+            && let (Some(document), Some((field, ..))) =
                 (Document::decode(value), document::decode_patch(patch))
         {
             ledger.patched_over.extend(document.fields.get(&field));
         }
         if let PluginCall::Resolve { bases, .. } = call
-            && let [Base::Replay { siblings, is_guess: true, .. }] = &bases[..]
+            && let [Base::Replay { is_guess: true, siblings, .. }] = &bases[..]
         {
-            for document in siblings.iter().filter_map(|step| Document::decode(step.content.as_ref()?)) {
-                ledger.guessed.extend(document.fields.values());
-            }
-            self.count("join guessed a base");
+            let steps = siblings.iter().filter_map(|step| Document::decode(step.content.as_ref()?));
+            ledger.guessed.extend(steps.flat_map(|step| step.tally.into_keys()));
+            self.count("join was a guess");
         }
     }
 
@@ -521,10 +537,18 @@ fn resolve_by_hand(history: &History, empty: Document, siblings: &[Document]) ->
     (resolved, passed_over)
 }
 
+/// Returns the writes that a version contains or has replaced.
+fn writes_of(dot: Dot, version: &Version) -> DotSet {
+    ancestors(&(dot, version.clone())).swap_remove(0).lineage.dots
+}
+
 /// Returns whether a version keeps the value that has all its writes except its own.
-fn keeps_parent(past: &Past) -> bool {
-    let [own, earlier @ ..] = past.ancestors() else { return false };
-    let (Some(dot), Some(edit)) = (own.dot, own.edit) else { return true };
+fn keeps_parent(dot: Dot, version: &Version) -> bool {
+    let [own, earlier @ ..] = &ancestors(&(dot, version.clone()))[..] else { return false };
+    let Some(edit) = own.edit else { return true };
+    if version.log.is_some() {
+        return !edit.lacks_base;
+    }
     let inherited = own.lineage.dots.minus(&DotSet::single(dot, edit.previous));
     let era = own.lineage.era;
     (inherited.is_empty() && era.is_none())

@@ -82,7 +82,7 @@ impl World {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Write { ticket, ops, durability } => {
-                    self.check_ops(node, ticket.0, &ops)?;
+                    self.check_ops(node, &ops)?;
                     self.note_votes(node, ticket.0, &ops);
                     if durability == Durability::Sync {
                         self.machines[node].durable_writes.submitted(ticket.0, &ops);
@@ -452,7 +452,6 @@ impl World {
                 self.last_seen.retain(|(whose, _), _| *whose != node);
             } else {
                 for ticket in &tickets {
-                    self.history.ledger.unfinished_copies.remove(&(node, *ticket));
                     self.metadata_log.on_completed((node, boot, *ticket));
                 }
             }

@@ -244,6 +244,12 @@ options! {
     /// If not 0, the keys of `--profile atomic` are in a `siblings` (1), `lww` (2) or document (3) keyspace instead,
     /// and all their writes are checked.
     checked_policy,
+    /// The share of the edits of a document that remove their field instead of setting it.
+    removal_permille,
+    /// The share of the retries of a document's put that are sent as a new request, without an id or an age.
+    resend_permille,
+    /// How many patches a client sends at once when their coordinator is isolated.
+    burst,
 }
 
 impl Options {

@@ -45,8 +45,7 @@ impl World {
         matches!(problem, Problem::Stale { .. })
             && (Exemption::SessionAhead.applies_if(self.attempts[attempt].begun_ahead)
                 || Exemption::SessionCollected.applies_if(self.names_forgotten_write(attempt))
-                || Exemption::RetriedPatchInDoubt.applies_if(self.is_patch_in_doubt(attempt))
-                || Exemption::ResolutionAhead.applies_if(self.is_resolution_ahead(attempt)))
+                || Exemption::RetriedPatchInDoubt.applies_if(self.is_patch_in_doubt(attempt)))
     }
 
     /// Returns whether a read's session has seen a write that none of the primaries which it may ask has now. The

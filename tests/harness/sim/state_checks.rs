@@ -21,11 +21,11 @@ use merganser_core::services::scan::Pages;
 use merganser_core::services::transfer::Transfer;
 
 impl World {
-    pub(super) fn check_ops(&mut self, node: usize, ticket: u64, ops: &[WriteOp]) -> Check {
+    pub(super) fn check_ops(&mut self, node: usize, ops: &[WriteOp]) -> Check {
         for op in ops {
             match op {
                 WriteOp::Put { key, record } | WriteOp::Merge { key, record } => {
-                    self.check_record(node, ticket, key, record, matches!(op, WriteOp::Merge { .. }))?;
+                    self.check_record(node, key, record, matches!(op, WriteOp::Merge { .. }))?;
                 }
                 WriteOp::Remove { key } => {
                     if let Some(index) = self.key_of_storage.get(key).copied() {
@@ -53,18 +53,10 @@ impl World {
         }
     }
 
-    fn check_record(
-        &mut self,
-        node: usize,
-        ticket: u64,
-        key: &Bytes,
-        record: &Record,
-        is_merge: bool,
-    ) -> Check {
+    fn check_record(&mut self, node: usize, key: &Bytes, record: &Record, is_merge: bool) -> Check {
         if let Some(index) = self.key_of_storage.get(key).copied() {
             let whole = if is_merge { self.with_stored_siblings(node, key, record) } else { None };
             self.check_state(node, index, whole.as_ref().unwrap_or(record))?;
-            self.note_document_copies(node, Some(ticket), index, record);
             if let Ok(state) = codec::state(record) {
                 c4_no_resurrection::on_written(&self.history, index, &state, self.latest_clock)?;
                 if !is_merge {
@@ -85,10 +77,6 @@ impl World {
             };
             self.count(if hint.state.is_some() { "hint kept" } else { "marker kept" });
             self.check_named(node, keyspace, &key, hint.state.as_ref())?;
-            if let (Some(index), Some(state)) = (self.key_of_name.get(&(keyspace, key)).copied(), &hint.state)
-            {
-                self.note_document_copies(node, Some(ticket), index, state);
-            }
         }
         Ok(())
     }
@@ -98,7 +86,7 @@ impl World {
     /// contradicts the disk.
     fn with_stored_siblings(&self, node: usize, key: &Bytes, part: &Record) -> Option<Record> {
         let Ok(KeyState::Causal(added)) = codec::state(part) else { return None };
-        if added.iter().all(|(_, version)| version.ancestry.is_none()) {
+        if added.iter().all(|(_, version)| !version.has_history()) {
             return None;
         }
         let stored = self.read_now(node, key).ok()??;
@@ -107,32 +95,6 @@ impl World {
             return None;
         }
         Some(codec::record(&KeyState::Causal(whole)))
-    }
-
-    /// Records the versions of a document that a node writes to its disk. A chunk has no `ticket`.
-    fn note_document_copies(&mut self, node: usize, ticket: Option<u64>, key: KeyIndex, record: &Record) {
-        if self.history.is_document(key)
-            && let Ok(state) = codec::state(record)
-        {
-            for dot in state.live_dots() {
-                let ledger = &mut self.history.ledger;
-                ledger.copies.entry(dot).or_default().push((node, self.now_us));
-                if let Some(ticket) = ticket {
-                    ledger.unfinished_copies.entry((node, ticket)).or_default().push((key, dot, self.now_us));
-                }
-            }
-        }
-    }
-
-    /// Forgets the copies that a node was still writing when it ended, unless its disk has them after the restart.
-    pub(super) fn drop_unwritten_copies(&mut self, node: usize) {
-        let unfinished = &mut self.history.ledger.unfinished_copies;
-        let own = Vec::from_iter(unfinished.extract_if((node, 0)..=(node, u64::MAX), |_, _| true));
-        for (key, dot, at_us) in own.into_iter().flat_map(|(_, copies)| copies) {
-            if !self.stored_at(node, key).1.contains(dot) {
-                self.history.ledger.copies.entry(dot).or_default().retain(|copy| *copy != (node, at_us));
-            }
-        }
     }
 
     /// Checks that a key is known, and its state if there is one.
@@ -153,7 +115,6 @@ impl World {
     /// both.
     pub(super) fn check_ingested(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
         self.check_state(node, key, record)?;
-        self.note_document_copies(node, None, key, record);
         self.last_seen.remove(&(node, key));
         self.ingested.insert((node, key));
         let Ok(state) = codec::state(record) else { return Ok(()) };

@@ -568,7 +568,6 @@ impl World {
                 self.count("boot");
                 self.mark_unreachable(node, true);
                 self.machines[node].check_durable_writes()?;
-                self.drop_unwritten_copies(node);
                 let now = self.machines[node].now(self.now_us);
                 let mut effects = std::mem::take(&mut self.effects);
                 if let Some(process) = &mut self.machines[node].process {

@@ -89,6 +89,7 @@ fn version(bit: u8, delete: bool) -> Version {
         receipt: None,
         created: Default::default(),
         ancestry: None,
+        log: None,
     }
 }
 

@@ -4,23 +4,15 @@
 //! its lineage *equals* the intersection of the two sides' lineages, so a base may be missing but is never wrong
 //! (R20). [`fold`] runs wherever plugins are called.
 
-mod creation;
-mod deleted;
-mod kept;
 mod replay;
 mod resends;
-mod retries;
-mod runs;
-mod steps;
-mod trunk;
-mod work;
 
 use crate::base::id::{ActorId, Dot};
 use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginSibling};
 use crate::model::version::{Ancestor, DotSet, Lineage, Past, Siblings};
 use bytes::Bytes;
-pub(crate) use replay::awaited_merges;
+pub(crate) use replay::of_replay;
 use resends::Resends;
 use std::collections::BTreeMap;
 
@@ -28,20 +20,16 @@ use std::collections::BTreeMap;
 const INNER_CALLS_MAX: usize = 64;
 /// Once this many bytes of earlier values have been restored for one read, further bases are lost.
 const RESTORED_BYTES_MAX: usize = 32 << 20;
-const AWAITS_WRITES: &str = "a version builds on writes that have not arrived, as during a network partition; \
-    wait for them, unless they were lost with a disk";
 
 /// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
-/// If the keyspace merges at write, the result is usually a single [`Base::Replay`] instead.
+/// For a document with an edit log, the result is usually a single [`Base::Replay`] instead.
 pub(crate) fn bases(settings: &Settings, state: &Siblings, shown: &[PluginSibling]) -> Vec<Base> {
-    if settings.merge_at_write {
-        let must_wait = resends::may_lack_a_copy(state) || state.awaits_original();
-        if must_wait {
-            return postponed();
-        }
-        if let Some(replay) = replay::plan(state, shown) {
-            return vec![replay];
-        }
+    if shown.len() > 1 && state.with_edits().any(|(_, version)| version.log.is_some()) {
+        return replay::bases(state, shown);
+    }
+    // A write that has not arrived may be another attempt of an edit that one side has.
+    if settings.merge_at_write && !state.awaited().is_empty() {
+        return vec![Base::Lost; shown.len().saturating_sub(1)];
     }
     let pasts =
         Vec::from_iter(state.iter().chain(state.hidden()).map(|(dot, version)| Past::of(*dot, version)));
@@ -49,7 +37,10 @@ pub(crate) fn bases(settings: &Settings, state: &Siblings, shown: &[PluginSiblin
         let versions = state.iter().zip(&pasts).filter(|((dot, _), _)| sibling.dots.contains(dot));
         Lineage::union(versions.map(|(_, past)| past.ancestors()[0].lineage.clone()).collect())
     };
-    let lineages = shown.iter().map(lineage_of).collect();
+    // An editor's value has a base only once the version with its last save has been merged in.
+    let mut ordered = shown.to_vec();
+    ordered.sort_by_cached_key(|sibling| settings.merge_at_write && lineage_of(sibling).follows_merge());
+    let lineages = ordered.iter().map(lineage_of).collect();
     let mut places: BTreeMap<Lineage, Vec<Place>> = BTreeMap::new();
     for (version, past) in pasts.iter().enumerate() {
         // Of the versions themselves, only a hidden one can be a base.
@@ -62,42 +53,18 @@ pub(crate) fn bases(settings: &Settings, state: &Siblings, shown: &[PluginSiblin
     let attempts = edits.with_attempts(state);
     // A keyspace that merges at read has no edit ids.
     let resends = if settings.merge_at_write { edits } else { attempts.clone() };
-    let mut search = Search {
-        state,
-        pasts,
-        resends,
-        attempts,
-        places: &places,
-        calls_left: INNER_CALLS_MAX,
-        must_wait: false,
-    };
+    let mut search = Search { state, pasts, resends, attempts, places: &places, calls_left: INNER_CALLS_MAX };
     let bases = search.bases(lineages);
-    // For stored versions without lists of requests, the plugin gets the lost base.
-    let awaits_base =
-        || bases.iter().any(Base::is_lost) && !awaited_merges(state).is_empty() && state.lists_requests();
-    if settings.merge_at_write && (search.must_wait || awaits_base()) {
-        return postponed();
-    }
     // A merge by common ancestors spans all joins since then. A conflict with a delete is logged in any case.
     let joins_values = shown.len() > 1 && shown.iter().all(|sibling| sibling.content.is_some());
-    if settings.merge_at_write
-        && joins_values
-        && !bases.iter().any(Base::is_lost)
-        && winners_can_differ(state)
-    {
-        return vec![Base::Replay { siblings: shown.to_vec(), bases, is_guess: true }];
+    let is_guess = settings.merge_at_write && joins_values && winners_can_differ(state);
+    if (is_guess || ordered != shown) && !bases.iter().any(Base::is_lost) {
+        return vec![Base::Replay { siblings: ordered, bases, is_guess }];
+    }
+    if ordered != shown {
+        return vec![Base::Lost; bases.len()];
     }
     bases
-}
-
-/// Returns a replay that cannot start. A lost base would not do, because a plugin may merge without one.
-fn postponed() -> Vec<Base> {
-    vec![Base::Replay { siblings: Vec::new(), bases: vec![Base::Lost], is_guess: false }]
-}
-
-/// Returns whether these bases say that the join waits for writes that have yet to arrive.
-pub(crate) fn is_postponed(bases: &[Base]) -> bool {
-    matches!(bases, [Base::Replay { siblings, .. }] if siblings.is_empty())
 }
 
 /// Returns whether two joins may have chosen different winners among the same edits. That takes a third coordinator.
@@ -119,8 +86,6 @@ struct Search<'a> {
     /// Where the value of each lineage is kept.
     places: &'a BTreeMap<Lineage, Vec<Place>>,
     calls_left: usize,
-    /// Whether a base depends on writes that have yet to arrive.
-    must_wait: bool,
 }
 
 impl Search<'_> {
@@ -137,10 +102,7 @@ impl Search<'_> {
 
     /// Returns the base of two values, or `None` if it is lost.
     fn base_of(&mut self, left: &Lineage, right: &Lineage) -> Option<Base> {
-        let Some(common) = left.intersection(right) else {
-            let is_independent = |one, other| creation::is_independent(self.state, &self.pasts, one, other);
-            return (is_independent(left, right) || is_independent(right, left)).then_some(Base::None);
-        };
+        let common = left.intersection(right)?;
         // If each side has an attempt of one put, that put is part of what they share.
         let repeated = Vec::from_iter(self.attempts.repeated_in(&common, left, right));
         let sides = if repeated.is_empty() { &[][..] } else { &[left, right] };
@@ -176,7 +138,6 @@ impl Search<'_> {
             return None;
         }
         if resends::may_count_twice(self.state, &latest) {
-            self.must_wait = true;
             return None;
         }
         self.calls_left = self.calls_left.checked_sub(latest.len() - 1)?;
@@ -219,8 +180,7 @@ impl Search<'_> {
 
 /// Returns a dot to show for a value that no single write stored.
 fn last_dot(lineage: &Lineage) -> Dot {
-    let last = lineage.dots.spans().last();
-    last.map_or(Dot { actor: ActorId(0), counter: 1 }, |span| Dot { actor: span.actor, counter: span.upto })
+    lineage.dots.last_dot().unwrap_or(Dot { actor: ActorId(0), counter: 1 })
 }
 
 /// Merges siblings in order, two at a time, and returns the last answer or the first that settles nothing.
@@ -230,9 +190,6 @@ pub fn fold<E>(
     bases: &[Base],
     merge: &mut impl FnMut(Base, &PluginSibling, &PluginSibling) -> Result<PluginAnswer, E>,
 ) -> Result<PluginAnswer, E> {
-    if is_postponed(bases) {
-        return Ok(PluginAnswer::Unresolved(AWAITS_WRITES.into()));
-    }
     if let [Base::Replay { siblings, bases, is_guess }] = bases {
         let mut answer = fold(siblings, bases, merge)?;
         if let PluginAnswer::Keep { report: Some(report), .. } = &mut answer {

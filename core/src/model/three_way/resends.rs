@@ -1,7 +1,7 @@
 //! Finds the edits that several coordinators have applied, so that a join does not apply one twice (R23).
 
 use crate::base::id::Dot;
-use crate::model::version::{DotSet, Lineage, Past, Siblings, StoredRequest};
+use crate::model::version::{DotSet, Lineage, Past, Siblings};
 
 /// The size of the hash table that finds repeated ids. With more buckets, fewer writes remain to be sorted.
 const BUCKETS_PER_WRITE: usize = 4;
@@ -16,9 +16,6 @@ impl Resends {
         let mut writes: Vec<(u128, Dot)> = Vec::new();
         for past in pasts {
             writes.extend(past.edits.iter().map(|edit| (edit.id.number(), edit.dot)));
-            // A pinned value can be older than all edits in the list.
-            writes
-                .extend(past.ancestors().iter().filter_map(|kept| Some((kept.edit?.id.number(), kept.dot?))));
         }
         Resends(repeated(writes))
     }
@@ -37,14 +34,6 @@ impl Resends {
         Resends(all)
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Returns the copies of the edits that both sides have, but not their base.
     pub(super) fn repeated_in(
         &self,
@@ -61,91 +50,6 @@ impl Resends {
     pub(super) fn would_repeat(&self, base: &Lineage, left: &Lineage, right: &Lineage) -> bool {
         self.repeated_in(base, left, right).next().is_some()
     }
-
-    /// Returns the copies of each edit.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &[Dot]> {
-        self.0.iter().map(Vec::as_slice)
-    }
-
-    /// Returns whether a value has a copy of this write's edit.
-    pub(super) fn has_copy(&self, value: &Lineage, write: Dot) -> bool {
-        self.0.iter().any(|copies| copies.contains(&write) && has_any(value, copies))
-    }
-
-    /// Returns the copies of the edits that a value has from none but these writes.
-    pub(super) fn only_copies_among(&self, value: &Lineage, writes: &[Dot]) -> impl Iterator<Item = Dot> {
-        let is_other = |copy: &Dot| value.dots.contains(*copy) && !writes.contains(copy);
-        self.0
-            .iter()
-            .filter(move |copies| has_any(value, copies) && !copies.iter().any(is_other))
-            .flatten()
-            .copied()
-    }
-
-    /// Returns the copies of the edits that one of these versions has more than once.
-    pub(super) fn joined(&self, versions: &[&Lineage]) -> Vec<Dot> {
-        let mut joined = Vec::new();
-        for copies in &self.0 {
-            let has_several = |version: &&Lineage| {
-                let mut held = copies.iter().filter(|dot| version.dots.contains(**dot));
-                held.next().is_some_and(|first| held.any(|other| other != first))
-            };
-            if versions.iter().any(has_several) {
-                joined.extend(copies);
-            }
-        }
-        joined
-    }
-
-    /// Returns the copies of the edits that these versions have from different writes.
-    pub(super) fn unjoined(&self, versions: &[&Lineage]) -> Vec<Dot> {
-        let mut unjoined = Vec::new();
-        for copies in &self.0 {
-            let holders = versions.iter().filter(|version| has_any(version, copies));
-            if !copies.iter().any(|dot| holders.clone().all(|version| version.dots.contains(*dot))) {
-                unjoined.extend(copies);
-            }
-        }
-        unjoined
-    }
-}
-
-/// Returns whether a join must wait for writes that a client has built on, but that have not arrived. That is so if
-/// another version has a retried write, because any of them could be its other attempt.
-pub(super) fn may_lack_a_copy(state: &Siblings) -> bool {
-    if state.seen().first_attempts() == 0
-        && state.values().all(|(_, version)| version.unreceived_requests().is_empty())
-    {
-        return false;
-    }
-    let received = state.received();
-    for (dot, version) in state.values() {
-        let lineage = Lineage::of_version(*dot, version);
-        let awaited = lineage.dots.minus(&received);
-        if awaited.is_empty() {
-            continue;
-        }
-        let named = version.unreceived_requests();
-        let is_in_doubt = |write: StoredRequest| {
-            // A context names the request, but not which of the awaited writes is its copy.
-            if named.contains(write.mark) {
-                return true;
-            }
-            state.seen().has_retry_of(write.mark)
-                && !lineage.dots.contains(write.dot)
-                && !version.requests().any(|own| own.mark.request() == write.mark.request())
-        };
-        for (dot, other) in state.values() {
-            let writes = Lineage::of_version(*dot, other).dots;
-            // Clients can also have brought both attempts here, each from another node.
-            let may_await_other_copy =
-                state.seen().first_attempts() > 0 && !writes.minus(&received).within(&awaited);
-            if !awaited.within(&writes) && (may_await_other_copy || other.requests().any(is_in_doubt)) {
-                return true;
-            }
-        }
-    }
-    false
 }
 
 /// Returns whether a virtual base could count an edit twice, because some of its `inputs` have a write that has not
@@ -158,7 +62,7 @@ pub(super) fn may_count_twice(state: &Siblings, inputs: &[&Lineage]) -> bool {
     inputs.iter().any(|input| !awaited.within(&input.dots))
 }
 
-pub(super) fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {
+fn has_any(lineage: &Lineage, dots: &[Dot]) -> bool {
     dots.iter().any(|dot| lineage.dots.contains(*dot))
 }
 

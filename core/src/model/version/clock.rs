@@ -166,6 +166,16 @@ impl DotSet {
         self.minus(&self.minus(other))
     }
 
+    /// Returns the highest dot.
+    pub(crate) fn last_dot(&self) -> Option<Dot> {
+        self.spans.last().map(|span| Dot { actor: span.actor, counter: span.upto })
+    }
+
+    /// Returns the set without `dot` and its actor's later dots.
+    pub(crate) fn before(&self, dot: Dot) -> DotSet {
+        self.minus(&DotSet::single(Dot { counter: u64::MAX, ..dot }, dot.counter - 1))
+    }
+
     /// Returns the number of distinct actors.
     pub fn actors(&self) -> usize {
         let first = |index: &usize| *index == 0 || self.spans[index - 1].actor != self.spans[*index].actor;

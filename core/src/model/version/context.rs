@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp or creation? │ lineage? │ value hash?
-//!                       │ required dot? │ replaced eras … │ MAC 16 B
+//!                       │ required dot? │ ignored lineages … │ MAC 16 B
 //!   version 2 │ key id  │ the same
 //! ```
 //!
@@ -11,10 +11,10 @@
 //! any other key, keyspace or cluster. Version 1 is used until the cluster has signing keys, and derives its
 //! key from the cluster secret. Tokens are not encrypted, because their contents are not secret.
 
+use super::ancestry::lineage::LINEAGE_SPANS_MAX;
+use super::ancestry::seen_requests::SEEN_REQUESTS_MAX;
+use super::causal::fill::squeezed;
 use super::codec::{put_dot, read_dot};
-use super::fill::squeezed;
-use super::lineage::LINEAGE_SPANS_MAX;
-use super::seen_requests::SEEN_REQUESTS_MAX;
 use super::{
     DotSet, FIRST_ATTEMPTS, KeyState, Kind, Lineage, Parent, SeenMarks, SeenRequests, Shown, Span, Stamp,
 };
@@ -102,9 +102,14 @@ impl Context {
                 // The client may later replace a version with a write whose lineage is another, as after a merge or
                 // in a new era. That write must also replace the versions that this one would have hidden.
                 seen.join(&siblings.awaited());
-                let lineage = Lineage::of_siblings(siblings);
-                let replaced = siblings.replaced_eras_for(&lineage);
-                Some(Box::new(Parent::with_eras(lineage, shown, replaced)))
+                siblings.logged_dots().for_each(|dots| seen.join(dots));
+                let mut lineage = Lineage::of_siblings(siblings);
+                if shown == Shown::Unknown && siblings.len() > 1 && siblings.has_edit_log() {
+                    // A sibling that was stored as it was sent shows these edits, so its resolution may have them too.
+                    lineage.dots = siblings.edit_log(now).awaited().minus(&seen);
+                    lineage = lineage.with_few_dots();
+                }
+                Some(Box::new(Parent { lineage, shown }))
             }
             _ => None,
         };
@@ -144,10 +149,15 @@ impl Context {
     /// verified.
     pub fn covers_all(token: &Bytes, state: &KeyState) -> Option<bool> {
         let KeyState::Causal(siblings) = state else { return None };
+        let seen = Context::unverified(token)?.seen;
+        Some(siblings.visible().all(|entry| siblings.is_seen_in(&seen, entry)))
+    }
+
+    /// Decodes a token without verifying it.
+    pub(crate) fn unverified(token: &Bytes) -> Option<Context> {
         let mut reader = Reader::new(token.slice(..token.len().checked_sub(MAC_BYTES)?));
         read_key_id(&mut reader).ok()?;
-        let seen = read_context(reader).ok()?.seen;
-        Some(siblings.visible().all(|entry| siblings.is_seen_in(&seen, entry)))
+        read_context(reader).ok()
     }
 
     /// Returns the writes that a state must have seen to be as new as what the client knows.
@@ -156,7 +166,16 @@ impl Context {
         if let Some(dot) = self.requires {
             required.join(&DotSet::only(dot));
         }
+        // An editor's lineage lists the writes that its last coordinator lacked.
+        if let Some(parent) = self.parent.as_ref().filter(|parent| parent.lineage.follows_merge()) {
+            required.join(&parent.lineage.dots);
+        }
         required
+    }
+
+    /// Returns the writes whose edits the client's value has.
+    pub(crate) fn edits(&self) -> DotSet {
+        self.required().without(&[FIRST_ATTEMPTS])
     }
 
     /// Returns whether `state` contains or supersedes everything in this context.
@@ -352,7 +371,7 @@ impl SigningKey {
         put_seen: impl FnOnce(&mut BytesMut),
     ) {
         let marks =
-            context.marks.to_lineage(&context.seen).map(|lineage| Parent::new(lineage, Shown::Unknown));
+            context.marks.to_lineage(&context.seen).map(|lineage| Parent { lineage, shown: Shown::Unknown });
         let parent = context.parent.as_deref().or(marks.as_ref());
         let time = match context.stamp {
             Some(stamp) => Some((stamp.millis, u64::from(stamp.logical))),
@@ -390,7 +409,7 @@ impl SigningKey {
             tokens.varint(millis);
             tokens.varint(logical);
         }
-        if let Some(Parent { lineage, shown, .. }) = parent {
+        if let Some(Parent { lineage, shown }) = parent {
             lineage.put(tokens);
             if let Shown::Value(hash) = shown {
                 tokens.extend_from_slice(hash);
@@ -398,9 +417,6 @@ impl SigningKey {
         }
         if let Some(dot) = context.requires {
             put_dot(tokens, dot);
-        }
-        for lineage in parent.iter().flat_map(|parent| &parent.replaced_eras) {
-            lineage.put(tokens);
         }
         let mac = mac(secret, keyspace, key, &tokens[begin..]);
         tokens.extend_from_slice(&mac);
@@ -457,13 +473,13 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         _ => Shown::Value(reader.array("value hash")?),
     };
     let requires = if flags & REQUIRES != 0 { Some(read_dot(&mut reader)?) } else { None };
-    let mut replaced_eras = Vec::new();
+    // A saved token may end with lineages that are not needed.
     while lineage.is_some() && reader.remaining() > 0 {
-        replaced_eras.push(Lineage::read(&mut reader)?);
+        Lineage::read(&mut reader)?;
     }
     reader.end("context")?;
     let marks = SeenMarks::take(&mut lineage, &seen)?;
-    let parent = lineage.map(|lineage| Box::new(Parent { lineage, shown, replaced_eras }));
+    let parent = lineage.map(|lineage| Box::new(Parent { lineage, shown }));
     let merges_at_write = flags & MERGES_AT_WRITE != 0;
     Ok(Context {
         seen,
@@ -635,6 +651,7 @@ mod tests {
             expires_at: None,
             created: Millis(0),
             ancestry: None,
+            log: None,
         };
         let state = Siblings::from_parts(seen.clone(), vec![(last, version)]).expect("its dot was seen");
         let context = Context::of(&seen, &KeyState::Causal(state));

@@ -67,6 +67,7 @@ impl KeyState {
             content_type: None,
             receipt: None,
             ancestry: None,
+            log: None,
             ..version.clone()
         };
         let bare_register = |register: &Register| Register {
@@ -158,6 +159,7 @@ mod tests {
             expires_at,
             created: Millis(0),
             ancestry: None,
+            log: None,
         }
     }
 

@@ -44,6 +44,7 @@ impl Version {
             self.content.clone_from(&other.content);
             self.content_type.clone_from(&other.content_type);
             self.ancestry.clone_from(&other.ancestry);
+            self.log.clone_from(&other.log);
         }
     }
 
@@ -57,6 +58,9 @@ impl Version {
         self.content_type = None;
         if let Some(ancestry) = &mut self.ancestry {
             ancestry.past = Bytes::new();
+        }
+        if let Some(log) = &mut self.log {
+            log.body = Bytes::new();
         }
         true
     }
@@ -177,6 +181,7 @@ mod tests {
             expires_at: expires_at.map(Millis),
             created: Millis(0),
             ancestry: None,
+            log: None,
         }
     }
 

@@ -63,10 +63,6 @@ impl RequestMark {
         (field >> RANK_BITS == RANK_TAG).then_some(field & RANK_MAX)
     }
 
-    pub(crate) fn is_of_update(&self) -> bool {
-        self.0[FINGERPRINT_AT..] == (Self::UPDATE_IDENTITY as u32).to_be_bytes()
-    }
-
     /// Returns the part that depends only on the request id.
     pub fn id_hash(&self) -> &[u8] {
         &self.0[..ID_BYTES]

@@ -1,6 +1,6 @@
 //! [`KeyState`], which dispatches to the four kinds of state, and the types that states are built from.
 
-use super::{Acceptor, Ancestry, DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
+use super::{Acceptor, Ancestry, DotSet, Fragments, Register, RequestMark, Siblings, Stamp, StoredLog};
 use crate::base::id::{Dot, Millis, PluginHash};
 use crate::base::limits::RECORD_BYTES_MAX;
 use bytes::Bytes;
@@ -74,6 +74,20 @@ pub struct Version {
     pub created: Millis,
     /// The version's lineage and earlier values, if its keyspace kept ancestors when it was written.
     pub ancestry: Option<Box<Ancestry>>,
+    /// The edits that have led to the version, if it is a document. It then has no `ancestry`.
+    pub log: Option<Box<StoredLog>>,
+}
+
+impl Version {
+    /// Returns the size of its earlier values and edits.
+    pub(crate) fn history_bytes(&self) -> usize {
+        self.past().len() + self.log.as_ref().map_or(0, |log| log.head.len() + log.body.len())
+    }
+
+    /// Returns whether it may hold the edits of other clients, or be the base of their merges.
+    pub fn has_history(&self) -> bool {
+        self.ancestry.is_some() || self.log.is_some()
+    }
 }
 
 /// A hash of a state's causal metadata, not of its values. States that have seen and hold the same dots have
@@ -220,9 +234,10 @@ impl KeyState {
     /// Returns whether the state is large enough that its encoded size needs checking.
     pub(crate) fn may_be_too_large(&self) -> bool {
         let size_bytes: usize = match self {
-            KeyState::Causal(siblings) => {
-                siblings.iter().map(|(_, version)| version.content.size_bytes() + version.past().len()).sum()
-            }
+            KeyState::Causal(siblings) => siblings
+                .iter()
+                .map(|(_, version)| version.content.size_bytes() + version.history_bytes())
+                .sum(),
             KeyState::Lww(_) | KeyState::Atomic(_) => 0,
             KeyState::Lattice(fragments) => fragments.iter().map(|fragment| fragment.value.len()).sum(),
         };

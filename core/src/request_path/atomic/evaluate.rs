@@ -78,6 +78,7 @@ impl Write {
             expires_at: self.ttl_ms.map(|ttl_ms| wall.after(ttl_ms)),
             created: Millis(0),
             ancestry: None,
+            log: None,
         };
         let creates = state.value().is_none() && self.content != Content::Tombstone;
         state.register = Register::of(ballot.dot(), version);

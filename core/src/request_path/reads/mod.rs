@@ -30,7 +30,7 @@ use crate::model::quorum::read::ReadQuorum;
 use crate::model::quorum::{Need, QuorumTracker, Requirement};
 use crate::model::request::{Outcome, Problem};
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet, FIRST_ATTEMPTS, KeyState, Stamp};
+use crate::model::version::{Context, FIRST_ATTEMPTS, KeyState, Stamp};
 use crate::protocol::event::Record;
 use crate::request_path::admitted::{Admitted, Goal, PreReadResult, Resolved};
 use crate::request_path::cluster_view::ClusterView;
@@ -63,8 +63,6 @@ pub(crate) enum Action {
     PreReadDone(OpId, PreReadResult),
     /// The resolver has answered for the siblings that the owner's write-back read found (R3).
     Resolved(PreReadResult, PluginAnswer),
-    /// The siblings that such a read found cannot be joined until all nodes have been searched for these writes.
-    Search(PreReadResult, DotSet),
     /// Write a resolution to its keyspace's conflict log.
     Log(Box<Resolved>),
     /// What a watch read of this storage key may change at this wall-clock time, without a write.

@@ -78,7 +78,7 @@ impl Read {
     /// the change feed would deliver an unchanged key again.
     fn leaves_to_rebuild(&self, own: NodeId, replica: NodeId) -> bool {
         // A write is applied to the local copy, which must include what its read has found.
-        if replica == own && matches!(self.goal, Goal::PreRead { .. } | Goal::WriteBack { .. }) {
+        if replica == own && matches!(self.goal, Goal::PreRead { .. } | Goal::WriteBack) {
             return false;
         }
         // An outdated copy is still repaired, because a sloppy read could return it.

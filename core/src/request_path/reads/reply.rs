@@ -73,33 +73,7 @@ impl Reads {
                 }
                 Want::Resolved
             }
-            Goal::WriteBack { ref gone } => {
-                let missing = match &*read.live() {
-                    KeyState::Causal(live) if read.target.entry.settings.merge_at_write => {
-                        live.missing_original()
-                    }
-                    _ => None,
-                };
-                if let (Some(original), KeyState::Causal(all)) = (missing, &read.merged) {
-                    if !original.writes.within(gone) {
-                        let Some(read) = self.finish(ctx, op) else { return };
-                        return self
-                            .actions
-                            .push(Action::Search(read.into_pre_read_result(), original.writes));
-                    }
-                    read.merged = KeyState::Causal(all.with_deleted(&original));
-                    // The stale put may turn out to be an abandoned attempt. Readers wait for a write-back all the same.
-                    let left = view::of_siblings(&read.target, &read.live()).siblings;
-                    if let ([only], Some(_)) = (&left[..], original.successor)
-                        && let Some(value) = only.content.clone()
-                    {
-                        let Some(read) = self.finish(ctx, op) else { return };
-                        let answer = PluginAnswer::Keep { value, content_type: None, report: None };
-                        return self.actions.push(Action::Resolved(read.into_pre_read_result(), answer));
-                    }
-                }
-                Want::Resolved
-            }
+            Goal::WriteBack => Want::Resolved,
         };
         let live = read.merged.live_at(read.viewed_at);
         let shown = view::view(&read.target, &live, want);
@@ -111,7 +85,7 @@ impl Reads {
             read.awaits = Awaits::Join;
         }
         // A resolution that will be stored never comes from the cache (R3).
-        if ctx.config.view_cache_bytes > 0 && !matches!(read.goal, Goal::WriteBack { .. }) {
+        if ctx.config.view_cache_bytes > 0 && !matches!(read.goal, Goal::WriteBack) {
             let id = view_cache::call_id(&read.target, &live, &call);
             if let Some(answer) = id.as_ref().and_then(|id| self.view_cache.get(id)) {
                 ctx.counters.view_hits += 1;
@@ -190,7 +164,7 @@ impl Reads {
                 PluginAnswer::Value(state) => self.query(ctx, op, state),
                 other => self.fail(ctx, op, unresolved(other)),
             },
-            (Goal::WriteBack { .. }, _) => {
+            (Goal::WriteBack, _) => {
                 let Some(read) = self.finish(ctx, op) else { return };
                 let (has_log, read) =
                     (read.target.entry.settings.conflict_log_ms.is_some(), read.into_pre_read_result());
@@ -249,7 +223,7 @@ impl Reads {
                 }
             }
             // There is no conflict left to resolve.
-            Goal::WriteBack { .. } | Goal::PreRead { .. } | Goal::Outcome(_) => drop(self.finish(ctx, op)),
+            Goal::WriteBack | Goal::PreRead { .. } | Goal::Outcome(_) => drop(self.finish(ctx, op)),
         }
     }
 
@@ -280,7 +254,7 @@ impl Reads {
         }
         debug_assert!(read.is_caught_up(), "a session never sees less than it saw before");
         if read.target.write_back_delay_ms().is_some() && view::distinct(ctx.now, &read.merged) > 1 {
-            self.actions.push(Action::Conflict(read.target.clone(), read.merged.in_conflict_since()));
+            self.actions.push(Action::Conflict(read.target.clone(), read.merged.stamp()));
         }
         let shown = read.target.if_ancestors(|| view.shown());
         let View { presence, mut siblings, resolution } = view;

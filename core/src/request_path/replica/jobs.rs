@@ -156,6 +156,7 @@ mod tests {
             expires_at: None,
             created: Millis(0),
             ancestry: None,
+            log: None,
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(counter), counter: 1 }, 0, version);
         let completions = vec![Completion::Peer { to: NodeId(1), op: OpId(counter) }];

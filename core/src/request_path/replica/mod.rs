@@ -322,7 +322,7 @@ impl Replica {
             && siblings.len() > 1
             && draft.target.write_back_delay_ms().is_some()
         {
-            self.actions.push(Action::Conflict(draft.target.clone(), state.in_conflict_since()));
+            self.actions.push(Action::Conflict(draft.target.clone(), state.stamp()));
         }
     }
 

@@ -2,9 +2,9 @@
 
 use crate::base::id::{ActorId, Millis};
 use crate::model::catalog::Policy;
-use crate::model::request::{ApplyOptions, Basis, Problem};
+use crate::model::request::{ApplyOptions, Basis, Operation, Problem};
 use crate::model::target::Target;
-use crate::model::version::{Content, Context, DotSet, Receipt, RequestMark, Shown, Stamp, Version};
+use crate::model::version::{Content, Context, DotSet, Parent, Receipt, RequestMark, Shown, Stamp, Version};
 use crate::request_path::cluster_view::ClusterView;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -69,6 +69,7 @@ impl Change {
             expires_at,
             created: Millis(0),
             ancestry: None,
+            log: None,
         }
     }
 }
@@ -124,6 +125,32 @@ pub(super) fn context_of(
         Basis::Blind if !is_delete || *policy == Policy::Lww => Ok(None),
         Basis::Unsaid if !is_delete && matches!(policy, Policy::Lattice(_)) => Ok(None),
         Basis::Blind | Basis::Unsaid => Err(Problem::ContextRequired),
+    }
+}
+
+/// Returns a context that stands in for the missing or invalid one of a document's put, or else `problem`. The put's base
+/// says what it changes, so a device can still save its edit after the keyspace was restored or its token key retired.
+pub(super) fn context_of_base(
+    cluster_view: &ClusterView,
+    target: &Target,
+    operation: &Operation,
+    problem: Problem,
+) -> Result<Option<Context>, Problem> {
+    let Operation::Put { basis, request_id, base, merge, .. } = operation else { return Err(problem) };
+    if operation.is_checked() || merge.refuse_overlap || !cluster_view.merges_at_write(&target.entry) {
+        return Err(problem);
+    }
+    let (origin, could_have_base) = match (basis, &problem) {
+        (Basis::Context(token), Problem::InvalidContext { .. }) => (&token[..], Context::names_value(token)),
+        (Basis::Unsaid, Problem::ContextRequired) => (&request_id.0[..], false),
+        _ => return Err(problem),
+    };
+    match base {
+        Some(base) => {
+            Ok(Some(Context { parent: Some(Box::new(Parent::of_base(base, origin))), ..Context::default() }))
+        }
+        None if could_have_base && merge.can_send_base => Err(Problem::BaseNeeded),
+        None => Err(problem),
     }
 }
 

@@ -6,7 +6,7 @@
 use crate::base::id::RequestId;
 use crate::model::catalog::{Policy, Settings};
 use crate::model::plugin::{Base, PatchFormat, PluginAnswer, PluginCall, PluginSibling};
-use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Request};
+use crate::model::request::{Basis, Level, MergeOptions, Operation, Outcome, Problem, Request};
 use crate::model::storage_key;
 use crate::model::three_way::fold;
 use crate::model::version::{Context, KeyState, SKEW_MS_MAX, codec};
@@ -250,8 +250,8 @@ impl Scene {
         self.update(node, "text=");
     }
 
-    /// Changes so much that earlier values leave the undo log too.
-    pub(super) fn fill_undo_log(&mut self, node: usize) {
+    /// Changes far more than the document has.
+    pub(super) fn rewrite_much(&mut self, node: usize) {
         self.rewrite(node, 4, 16);
     }
 
@@ -266,6 +266,14 @@ impl Scene {
             Operation::Delete { basis: Basis::Context(editor.context), request_id: self.request_id() };
         self.send(node, &delete);
         delete
+    }
+
+    /// Checks that a node refuses a delete, because it cannot tell that the editor has seen all of its edits.
+    pub(super) fn refuse_delete(&mut self, node: usize, editor: Editor) {
+        let delete =
+            Operation::Delete { basis: Basis::Context(editor.context), request_id: self.request_id() };
+        let outcome = self.cluster.request(node, Level::One, delete);
+        assert!(matches!(outcome, Outcome::Failed(Problem::Changed { .. })), "{outcome:?}");
     }
 
     /// Deletes what an editor has seen at a node that lacks later edits, and lets another node receive the delete.

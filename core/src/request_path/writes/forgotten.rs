@@ -8,7 +8,7 @@ use crate::base::id::Millis;
 use crate::base::mutant::mutant;
 use crate::model::recent::KEPT_MS;
 use crate::model::request::Problem;
-use crate::model::version::{Fragments, KeyState, Past, SKEW_MS_MAX, Siblings};
+use crate::model::version::{Fragments, KeyState, SKEW_MS_MAX, Siblings};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::step::StepContext;
 use std::ops::RangeInclusive;
@@ -43,7 +43,7 @@ impl Write {
     }
 
     /// For a marked retry, returns the earliest time at which another clock may have stamped the first attempt.
-    fn earliest_attempt(&self, ctx: &StepContext, cluster_view: &ClusterView) -> Option<Millis> {
+    pub(super) fn earliest_attempt(&self, ctx: &StepContext, cluster_view: &ClusterView) -> Option<Millis> {
         let sent = self.first_sent(ctx, cluster_view).filter(|_| !mutant!(ctx, ForgottenRetryApplied))?;
         Some(Millis(sent.start().0.saturating_sub(SKEW_MS_MAX)))
     }
@@ -78,7 +78,7 @@ impl Write {
                 let is_written_since = siblings.is_empty() || earliest.0 <= state.stamp().millis;
                 ((may_be_collected && is_written_since)
                     || siblings.done().may_have_forgotten(earliest, state.stamp()))
-                    && !self.is_within_edits(siblings, state.created(wall), earliest, wall)
+                    && !self.is_within_edits(siblings, state.created(wall), may_be_collected, earliest, wall)
             }
             KeyState::Lattice(fragments) => {
                 (may_be_collected && earliest.0 <= fragments.stamp.millis)
@@ -123,18 +123,26 @@ impl Write {
     }
 
     /// Returns whether the key is a document whose edits would include the first attempt. They reach much further back
-    /// than its requests, but begin anew after a delete.
-    fn is_within_edits(&self, siblings: &Siblings, created: Millis, earliest: Millis, wall: Millis) -> bool {
+    /// than its requests.
+    fn is_within_edits(
+        &self,
+        siblings: &Siblings,
+        created: Millis,
+        may_be_collected: bool,
+        earliest: Millis,
+        wall: Millis,
+    ) -> bool {
+        if self.edit.is_none() || siblings.is_empty() {
+            return false;
+        }
+        let log = siblings.edit_log(wall);
+        let (began_at, forgotten_at) = log.memory();
         // Without a conflict log, keys have no time of creation.
         let has_lasted = created > Millis(0)
             && (created < earliest || self.context.as_ref().is_some_and(|it| it.created == created));
-        let reaches_back = |Past { edits, .. }| {
-            edits.iter().next().is_some_and(|oldest| oldest.at < earliest)
-                || (has_lasted && !edits.may_have_evicted(earliest))
-        };
-        let mut values = siblings.iter().filter(|(_, version)| !version.is_gone(wall)).peekable();
-        self.edit.is_some()
-            && values.peek().is_some()
-            && values.all(|(dot, version)| reaches_back(Past::of(*dot, version)))
+        // The first attempt of a creation may have had another id, if a delete has followed it.
+        (!self.is_creation() || log.deleted().is_empty())
+            && (has_lasted || !may_be_collected || began_at.millis < earliest.0)
+            && (forgotten_at.millis < earliest.0 || (has_lasted && forgotten_at <= began_at))
     }
 }

@@ -100,8 +100,8 @@ fn retry_after_delete(kind: Kind, then: impl Fn(&mut Key)) -> Outcome {
 fn a_retry_does_not_bring_back_a_key_that_was_often_overwritten_and_then_deleted() {
     for kind in KINDS {
         let outcome = retry_after_delete(kind, Key::restart);
-        // An `lww` retry is stored with its first attempt's timestamp.
-        assert_eq!(is_forgotten(&outcome), kind != Kind::Lww, "{kind:?}: {outcome:?}");
+        // An `lww` retry is stored with its first attempt's timestamp, and a document's delete keeps the ids of its edits.
+        assert_eq!(is_forgotten(&outcome), !matches!(kind, Kind::Lww | Kind::Patch), "{kind:?}: {outcome:?}");
     }
 }
 

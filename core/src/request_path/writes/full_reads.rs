@@ -2,7 +2,7 @@
 //! stored where this node cannot see it, which two decisions need:
 //!
 //! - A replicated type may forget the ids of old operations. The operation after a full read has `may_forget`.
-//! - A write-back may take a missing document for deleted (see `model::version::original`).
+//! - A document may move its checkpoint over the edits that all primaries have (see `model::version::edit_log`).
 //!
 //! The fallback replicas are read before the primaries. A hint is dropped only once its primary has it, so it cannot
 //! slip between the two steps.
@@ -25,6 +25,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const PERIOD_MS: u64 = 60_000;
 /// One operation in this many may start a full read, so that a key that is rarely written does not pay for one each time.
 const STARTS_ONE_IN: u64 = 16;
+/// The same for the writes of a document whose log is long.
+const TRIMS_ONE_IN: u64 = 4;
 /// How many keys have their latest full read remembered. Losing one only makes its key keep its ids for longer.
 const KEYS_MAX: usize = 20_000;
 
@@ -45,8 +47,8 @@ struct FullRead {
     digest: Digest,
     /// What the copies have seen.
     seen: DotSet,
-    /// The writes of a missing document, as far as no copy has had them.
-    missing: DotSet,
+    /// What each of the primaries has seen.
+    shared: DotSet,
     /// The nodes that were asked and have not answered. A read for which one never does is replaced by the next.
     awaited: Vec<NodeId>,
     /// The other primaries, while the fallback replicas are being read.
@@ -70,6 +72,18 @@ impl FullRead {
     }
 }
 
+fn seen_or_inherited(state: &KeyState) -> DotSet {
+    match state {
+        KeyState::Causal(siblings) => siblings.seen_or_inherited(),
+        other => other.seen(),
+    }
+}
+
+/// The counter itself could miss a key that is written in turn with others.
+fn is_sampled(dot: Dot, one_in: u64) -> bool {
+    xxh3_64(&dot.counter.to_le_bytes()).is_multiple_of(one_in)
+}
+
 impl FullReads {
     /// Starts a full read after the operation `dot`, if one is due and can succeed.
     pub(super) fn start_if_due(
@@ -80,39 +94,42 @@ impl FullReads {
         dot: Dot,
     ) {
         let (target, Some(state)) = (&draft.target, draft.state()) else { return };
-        // The counter itself could miss a key that is written in turn with others.
-        if !xxh3_64(&dot.counter.to_le_bytes()).is_multiple_of(STARTS_ONE_IN) {
+        if !is_sampled(dot, STARTS_ONE_IN) {
             return;
         }
         let is_recent = |read: &FullRead| ctx.now.since(read.started_at) < PERIOD_MS;
         if draft.destination == Destination::Object && !self.latest(target).is_some_and(is_recent) {
-            self.start(ctx, cluster_view, target, state, DotSet::new());
+            self.start(ctx, cluster_view, target, state);
         }
     }
 
-    /// Starts a full read that looks for the `missing` writes, unless one may still finish.
-    pub(super) fn search(
+    /// Starts a full read at the write `dot` of a document whose log is long, unless one may still finish.
+    pub(super) fn start_for_log(
         &mut self,
         ctx: &mut StepContext,
         cluster_view: &ClusterView,
-        target: &Target,
-        state: &KeyState,
-        missing: DotSet,
+        draft: &Draft,
+        dot: Dot,
     ) {
+        let (target, Some(state)) = (&draft.target, draft.state()) else { return };
         let is_running = |read: &FullRead| {
             !read.awaited.is_empty() && ctx.now.since(read.started_at) < ctx.config.timeout_ms
         };
-        if !self.latest(target).is_some_and(is_running) {
-            self.start(ctx, cluster_view, target, state, missing);
+        if draft.destination == Destination::Object
+            && is_sampled(dot, TRIMS_ONE_IN)
+            && !self.latest(target).is_some_and(is_running)
+        {
+            self.start(ctx, cluster_view, target, state);
         }
     }
 
-    /// Returns the writes that the key's latest search has found on no other node.
-    pub(super) fn not_found(&self, target: &Target) -> DotSet {
-        self.latest(target)
-            .filter(|read| read.awaited.is_empty())
-            .map(|read| read.missing.clone())
-            .unwrap_or_default()
+    /// Returns the writes that all primaries have, once a write has `seen` all that the key's full read has found. A
+    /// read tells that once.
+    pub(super) fn take_shared(&mut self, storage_key: &Bytes, seen: &DotSet) -> Option<DotSet> {
+        let read = self.reads.get_mut(self.by_storage_key.get(storage_key)?)?;
+        let is_ready = !read.is_used && read.awaited.is_empty() && read.seen.within(seen);
+        read.is_used |= is_ready;
+        is_ready.then(|| std::mem::take(&mut read.shared))
     }
 
     fn latest(&self, target: &Target) -> Option<&FullRead> {
@@ -126,7 +143,6 @@ impl FullReads {
         cluster_view: &ClusterView,
         target: &Target,
         state: &KeyState,
-        missing: DotSet,
     ) {
         let replica_map = cluster_view.replica_map(target);
         let scope = replica_map.scope(target.token);
@@ -144,7 +160,7 @@ impl FullReads {
             written_at: Millis(state.stamp().millis),
             digest: state.digest_of_versions(),
             seen: state.seen(),
-            missing,
+            shared: seen_or_inherited(state),
             awaited: Vec::new(),
             unasked: primaries,
             is_used: false,
@@ -194,11 +210,12 @@ impl FullReads {
         };
         read.awaited.retain(|node| *node != from);
         read.ask_primaries_if_due(ctx, cluster_view, op);
+        if *answer != ReadAnswer::Same && cluster_view.primaries(&read.target).contains(&from) {
+            read.shared =
+                read.shared.intersection(&state.as_ref().map(seen_or_inherited).unwrap_or_default());
+        }
         let state = state?;
         read.seen.join(&state.seen());
-        if let KeyState::Causal(live) = &*state.live_at(cluster_view.membership.wall_time(ctx.now)) {
-            read.missing = read.missing.minus(&live.received_by_versions());
-        }
         Some(Action::Learn { target: read.target.clone(), destination: Destination::Object, state })
     }
 

@@ -3,7 +3,6 @@
 use super::document_scene_test::*;
 use crate::model::catalog::Settings;
 use crate::model::request::{Basis, Level, Operation, Outcome, Resolution, Want};
-use crate::model::version::{KeyState, Past};
 use crate::scenario::values;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
@@ -40,10 +39,8 @@ fn unreceived_input_brings_nothing_back() {
         scene.update(z, "title=new");
         // The editor has read a join with a version that `z` lacks.
         scene.save(z, &mut editor, "ada=1");
-        let expected = "ada=1 title=new y=1 z=2";
-        assert_eq!(scene.read(z).document, expected, "{order:?}");
-        assert!(!is_guess(scene, z, Level::One), "{order:?}");
-        assert_eq!(scene.heal(), expected, "{order:?}");
+        assert_eq!(scene.read(z).document, "ada=1 title=new z=2", "{order:?}");
+        assert_eq!(scene.heal(), "ada=1 title=new y=1 z=2", "{order:?}");
     }
 }
 
@@ -88,35 +85,21 @@ fn resolve_by_hand(scene: &mut Scene, node: usize, field: &str) {
 }
 
 #[test]
-fn two_resolutions_bring_nothing_back() {
-    for order @ [x, _, z] in ORDERS {
-        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() });
-        choose_different_titles(scene, order);
-        resolve_by_hand(scene, x, "ada=1");
-        resolve_by_hand(scene, z, "ben=1");
-        let shown = scene.heal();
-        let allowed = ["b", "new"].map(|title| format!("ada=1 ben=1 title={title} y=1 z=2"));
-        assert!(allowed.contains(&shown), "{order:?}: {shown}");
-    }
+fn one_resolution_is_joined() {
+    check(merge_at_write(), "ada=1 ben=1 id=1", |scene, [a, b, _]| {
+        scene.split_at("id=1 tea=1");
+        resolve_by_hand(scene, a, "ada=1");
+        scene.update(b, "ben=1 tea=");
+    });
 }
 
 #[test]
-fn only_a_guess_is_reported() {
-    for resolutions in 0..=2 {
-        let scene = &mut Scene::new(&Settings { ancestors: 16, ..merge_at_write() });
-        scene.split_at("id=1");
-        for node in 0..3 {
-            scene.update(node, &format!("n{node}=1"));
-        }
-        scene.deliver(2, 1);
-        scene.update(1, "n1=2");
-        // One resolution can be the trunk, and so needs no base.
-        for node in 0..resolutions {
-            resolve_by_hand(scene, node, &format!("r{node}=1"));
-        }
-        scene.heal();
-        assert_eq!(is_guess(scene, 0, Level::All), resolutions == 2);
-    }
+fn two_resolutions_stay_siblings() {
+    let scene = &mut Scene::new(&merge_at_write());
+    scene.split_at("id=1");
+    resolve_by_hand(scene, 0, "ada=1");
+    resolve_by_hand(scene, 1, "ben=1");
+    assert_eq!(scene.heal(), "ada=1 id=1 | ben=1 id=1");
 }
 
 #[test]
@@ -130,32 +113,6 @@ fn long_partition_needs_no_guess() {
     }
     assert_eq!(scene.heal(), "id=1 n0=20 n1=20 n2=20");
     assert!(!is_guess(scene, 0, Level::All));
-}
-
-#[test]
-fn dropped_join_is_remembered() {
-    let scene = &mut Scene::new(&merge_at_write());
-    scene.split_at("id=1");
-    let past = |scene: &Scene| {
-        let Some(KeyState::Causal(siblings)) = scene.stored(0) else { panic!() };
-        let (dot, version) = siblings.iter().next().unwrap();
-        Past::of(*dot, version)
-    };
-    let created = past(scene).ancestors()[0].stamp;
-    let blind = scene.put("ada=1", Basis::Blind, None, None);
-    scene.send(0, &blind);
-    scene.count(0, "n", 20);
-    assert!(past(scene).dropped_join() <= created, "the join is pinned");
-
-    // The pin ends once the only other coordinator has built on the join.
-    scene.heal();
-    scene.set_links(false);
-    scene.update(1, "ben=1");
-    scene.heal();
-    scene.count(0, "n", 20);
-    let past = past(scene);
-    assert!(past.ancestors().iter().all(|kept| kept.dot.is_some()));
-    assert!(past.dropped_join() > created);
 }
 
 /// Lets three editors add, change and remove fields of their own at random nodes, which exchange states only now and
@@ -204,7 +161,7 @@ fn random_history(seed: u64, steps: usize) -> (String, String) {
 
 #[test]
 fn random_histories_heal() {
-    for seed in 0..10 {
+    for seed in 0..merganser_long_tests::reduced_unless_exhaustive(10, 2_000) {
         let (shown, expected) = random_history(seed, 60);
         assert_eq!(shown, expected, "seed {seed}");
     }

@@ -22,7 +22,9 @@ mod connectivity;
 mod document_scene_test;
 mod driver;
 #[cfg(test)]
-mod eras_test;
+mod edit_logs_test;
+#[cfg(test)]
+mod editors_test;
 #[cfg(test)]
 mod expiry_test;
 mod flows;
@@ -40,10 +42,7 @@ mod long_runs_test;
 #[cfg(test)]
 mod partitions_test;
 mod peer_reads;
-mod pins;
 mod relay;
-#[cfg(test)]
-mod replaced_eras_test;
 mod replication;
 #[cfg(test)]
 mod retry_partitions_test;
@@ -56,8 +55,6 @@ mod shown_values;
 mod successors_test;
 #[cfg(test)]
 mod updates_test;
-#[cfg(test)]
-mod waiting_test;
 mod write_back;
 
 pub(crate) use issue::DotIssuer;
@@ -82,7 +79,7 @@ use bytes::Bytes;
 use change::Change;
 use condition::Condition;
 use driver::{Batch, Checked, Probe, Running, SharedReads, Task};
-use flows::Shared;
+use flows::{Logged, Shared};
 use replication::Replication;
 use std::collections::BTreeMap;
 use write_back::WriteBacks;
@@ -168,6 +165,8 @@ struct Write {
     /// In a keyspace that merges at write, the versions from which this node computed the value. Its state may lack
     /// them by the time that the value is stored: a newer version has arrived, or a write to its disk has failed.
     inputs: Option<Box<Siblings>>,
+    /// What the merge of a document's put leaves for its edit log.
+    logged: Option<Box<Logged>>,
     began_at: Millis,
     deadline: Millis,
     /// The deadline in node uptime. No dot is issued after it.
@@ -225,11 +224,6 @@ impl Write {
     /// Returns whether the client says that it has sent the write before, and another attempt may take effect too.
     fn is_retry(&self) -> bool {
         self.checked.is_none() && self.attempt.is_some_and(|attempt| attempt.is_retry())
-    }
-
-    /// Returns whether this is a retry, or a first attempt that was so slow that the key already knows of its retry.
-    fn has_other_attempt(&self, siblings: &Siblings) -> bool {
-        self.is_retry() || self.mark().is_some_and(|mark| siblings.seen().has_retry_of(mark))
     }
 
     fn is_patch(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Scenario tests of documents across network partitions: retries, and editors that change sides.
 
+use super::connectivity::REPLICATION_MS_MAX;
 use super::document_scene_test::*;
-use super::pins::REPLICATION_MS_MAX;
 use crate::model::catalog::{DeleteSemantics, Settings};
 use crate::model::leaf::SlotCounts;
 use crate::model::plugin::PluginCall;
@@ -194,23 +194,31 @@ fn a_delete_that_would_leave_the_document_is_refused() {
 
 #[test]
 fn delete_hides_retries_during_the_partition() {
-    for settings in [merge_at_write(), merge_at_read()] {
-        for (deleter, saves_first) in [(1, false), (1, true), (2, false), (2, true)] {
-            check(settings.clone(), "id=2", |scene, nodes @ [a, b, c]| {
-                retry_elsewhere(scene, nodes, &["tea=1", "milk=1"]);
-                let mut ada = scene.read(a);
-                if saves_first {
-                    scene.save(nodes[deleter], &mut ada, "ada=1");
-                }
-                let delete =
-                    Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
-                scene.send(nodes[deleter], &delete);
-                scene.deliver(c, b);
-                assert_eq!(scene.read(b).document, GONE);
-                scene.update(b, "id=2");
-            });
-        }
+    for (deleter, saves_first) in [(1, false), (1, true), (2, false), (2, true)] {
+        check(merge_at_read(), "id=2", |scene, nodes @ [a, b, c]| {
+            retry_elsewhere(scene, nodes, &["tea=1", "milk=1"]);
+            let mut ada = scene.read(a);
+            if saves_first {
+                scene.save(nodes[deleter], &mut ada, "ada=1");
+            }
+            let delete =
+                Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
+            scene.send(nodes[deleter], &delete);
+            scene.deliver(c, b);
+            assert_eq!(scene.read(b).document, GONE);
+            scene.update(b, "id=2");
+        });
     }
+}
+
+#[test]
+fn delete_of_first_attempts_outlasts_their_retries() {
+    check(merge_at_write(), GONE, |scene, nodes @ [a, b, c]| {
+        retry_elsewhere(scene, nodes, &["tea=1", "milk=1"]);
+        let ada = scene.read(a);
+        scene.refuse_delete(b, ada.clone());
+        scene.delete_beside([c, b], ada);
+    });
 }
 
 #[test]
@@ -292,7 +300,7 @@ fn put_after_a_repeated_delete_is_joined() {
 
 #[test]
 fn retry_of_a_collected_delete_has_its_lineage() {
-    let scene = &mut Scene::new(&merge_at_write());
+    let scene = &mut Scene::new(&merge_at_read());
     let create = scene.put("id=1", Basis::Blind, None, None);
     let basis = Basis::Context(scene.send(0, &create));
     let delete = Operation::Delete { basis, request_id: scene.request_id() };
@@ -472,7 +480,7 @@ fn joined_attempts_are_left_out_together() {
 fn attempt_outlasts_large_rewrites() {
     check(merge_at_write(), "card=1 id=1", |scene, [a, b, _]| {
         retry_after_payment(scene, a, b);
-        scene.fill_undo_log(a);
+        scene.rewrite_much(a);
         scene.update(a, "status=");
     });
 }
@@ -691,7 +699,7 @@ fn attempt_that_arrives_during_a_merge_erases_nothing() {
 }
 
 #[test]
-fn merged_editor_uncovers_nothing() {
+fn merged_editor_adds_only_its_change() {
     let scene = &mut Scene::new(&merge_at_write());
     let mut ada = scene.split_at("id=1");
     scene.save(0, &mut ada, "ada=1");
@@ -700,7 +708,7 @@ fn merged_editor_uncovers_nothing() {
     scene.update(1, "cy=1");
     scene.save(1, &mut ben, "ben=1");
     scene.save(0, &mut ben, "ben=2");
-    assert_eq!(scene.read(0).document, "ada=2 ben=2 id=1");
+    assert_eq!(scene.read(0).document, "ada=1 ben=2 id=1");
     assert_eq!(scene.heal(), "ada=2 ben=2 cy=1 id=1");
 }
 

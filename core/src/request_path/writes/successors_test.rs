@@ -1,10 +1,9 @@
 //! Scenario tests of documents that are deleted and created again.
 
 use super::document_scene_test::*;
-use super::eras_test::begin_era;
 use crate::model::catalog::Settings;
 use crate::model::plugin::{PluginAnswer, PluginCall};
-use crate::model::request::{Basis, Level, Operation, Outcome, Problem};
+use crate::model::request::{Basis, Level, Operation};
 use crate::scenario::MockReply;
 
 #[test]
@@ -26,16 +25,11 @@ fn stale_editor_changes_sides() {
 }
 
 #[test]
-#[ignore = "long: runs many edits"]
 fn shared_delete_copies_nothing_into_a_successor() {
     let settings = Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() };
-    for (is_cut_off, has_era) in [(false, false), (true, false), (true, true)] {
+    for is_cut_off in [false, true] {
         check(settings.clone(), "note=1 title=new", |scene, [a, b, _]| {
-            if has_era {
-                begin_era(scene);
-            } else {
-                scene.update(a, "id=1");
-            }
+            scene.update(a, "id=1");
             scene.delete(a);
             let mut ben = scene.read(a);
             scene.update(a, "item=old title=old");
@@ -112,7 +106,7 @@ fn stale_put_joins_a_successor_of_a_stale_delete() {
 
 #[test]
 fn creations_after_one_delete_await_no_merge() {
-    check(merge_at_write(), "ada=1 ben=1 cy=1 eve=1 id=1", |scene, nodes @ [_, b, c]| {
+    check(merge_at_write(), "ada=1 ben=1 cy=1 eve=1", |scene, nodes @ [_, b, c]| {
         let mut ben = delete_without_merge(scene, nodes);
         scene.update(b, "ada=1");
         scene.save(c, &mut ben, "ben=1");
@@ -135,7 +129,7 @@ fn editor_outlives_a_deleted_merge() {
 
 #[test]
 fn successor_of_an_editors_delete_is_joined() {
-    check(merge_at_write(), "a=1 cy=1 id=1 n=9", |scene, [a, b, _]| {
+    check(merge_at_write(), "a=1 cy=1 n=9", |scene, [a, b, _]| {
         let mut ada = scene.split_at("id=1");
         scene.update(a, "cy=1");
         scene.save(a, &mut ada, "a=1");
@@ -286,9 +280,9 @@ fn unreachable_document_is_not_taken_for_collected() {
 }
 
 #[test]
-fn stale_put_of_an_era_edits_the_successor() {
+fn stale_editor_keeps_editing_the_successor() {
     let scene = &mut Scene::new(&Settings { write_back_delay_ms: Some(2_000), ..merge_at_write() });
-    begin_era(scene);
+    scene.count(0, "n", 20);
     let mut ada = scene.read(0);
     scene.delete(1);
     scene.await_collection();
@@ -386,11 +380,8 @@ fn original_is_not_replayed_after_its_write_back() {
 
 #[test]
 fn creation_beside_a_delete_is_joined() {
-    check(merge_at_write(), "ben=2 id=1 n=30", |scene, [a, b, _]| {
+    check(merge_at_write(), "ben=2 n=30", |scene, [a, b, _]| {
         scene.set_links(false);
-        // A failover is long over, so the value that Ada deletes will not be kept.
-        scene.cluster.run_for(15_000);
-        scene.update(a, "id=1");
         scene.count(a, "n", 9);
         let ada = scene.read(a);
         scene.count(a, "n", 30);
@@ -402,7 +393,7 @@ fn creation_beside_a_delete_is_joined() {
 }
 
 #[test]
-fn editors_delete_hides_an_attempt_without_its_merge() {
+fn editors_delete_is_refused_beside_an_attempt() {
     check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", |scene, [a, b, _]| {
         scene.split_at("id=1");
         let patch = scene.patch("cy=1");
@@ -411,9 +402,7 @@ fn editors_delete_hides_an_attempt_without_its_merge() {
         let mut ada = scene.read(b);
         scene.update(b, "ben=1");
         scene.save(b, &mut ada, "ada=1");
-        let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
-        scene.send(a, &delete);
-        assert_eq!(scene.read(a).document, GONE);
+        scene.refuse_delete(a, ada);
     });
 }
 
@@ -426,22 +415,6 @@ fn overtaken_attempt_undoes_no_delete() {
         let basis = Basis::Context(scene.read(a).context);
         let delete = Operation::Delete { basis, request_id: scene.request_id() };
         scene.send(b, &delete);
-        let outcome = scene.cluster.request(b, Level::One, patch);
-        assert!(matches!(outcome, Outcome::Failed(Problem::Stale { .. })), "{outcome:?}");
+        scene.send(b, &patch);
     });
-}
-
-#[test]
-fn editor_outlives_a_deleted_merge_of_an_era() {
-    let scene = &mut Scene::new(&merge_at_write());
-    begin_era(scene);
-    scene.set_links(false);
-    let mut ada = scene.read(0);
-    let expected = patched(ada.document.as_bytes(), b"b=1 ben=1");
-    scene.update(0, "cy=1");
-    scene.save(0, &mut ada, "a=1");
-    scene.delete(0);
-    scene.update(1, "ben=1");
-    scene.save(1, &mut ada, "b=1");
-    assert_eq!(scene.heal(), expected);
 }

@@ -1,9 +1,8 @@
 //! Updates whose function runs again after an uncertain attempt. Each increments the field `n`.
 
 use super::document_scene_test::{
-    Editor, GONE, ORDERS, Scene, check, check_unfinalized, merge_at_read, merge_at_write, plugin,
+    Editor, GONE, Scene, check, check_unfinalized, merge_at_read, merge_at_write, plugin,
 };
-use super::replaced_eras_test::resolve_across_eras;
 use crate::base::id::RequestId;
 use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, PluginAnswer, PluginCall};
@@ -11,7 +10,7 @@ use crate::model::request::UpdateRun::{self, First, Rerun};
 use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, WriteReply};
 use crate::model::version::{Context, REQUESTS_MAX};
 use crate::protocol::message::Message;
-use crate::scenario::{Cluster, MockReply};
+use crate::scenario::MockReply;
 
 const ADA: RequestId = RequestId([1; 16]);
 const BEN: RequestId = RequestId([2; 16]);
@@ -240,28 +239,4 @@ fn a_rerun_needs_merging_at_write() {
         assert!(matches!(send(scene, a, first), Err(Problem::NotEnoughReplicas { .. })));
         assert!(matches!(rerun(scene, a, a), Err(Problem::InvalidArgument { field: "update_run", .. })));
     });
-}
-
-#[test]
-fn attempt_of_another_era_hides_no_rerun() {
-    for ([a, b, c], has_attempt_on_top) in
-        ORDERS.into_iter().flat_map(|order| [(order, false), (order, true)])
-    {
-        let scene = &mut Scene::on(Cluster::unfinalized(), &merge_at_write());
-        scene.split_at("id=1");
-        resolve_across_eras(scene, a, b);
-        scene.update(a, "n=4");
-        for (node, run) in [(a, First), (c, Rerun)] {
-            let read = scene.read(node);
-            let request = increment(scene, &read, ADA, run);
-            send(scene, node, request).unwrap();
-        }
-        if has_attempt_on_top {
-            let patch = scene.patch("ben=1");
-            scene.send(c, &patch);
-            scene.retry(a, &patch);
-        }
-        let shown = scene.heal();
-        assert!(shown.contains("id=1 n=1"), "{shown}");
-    }
 }

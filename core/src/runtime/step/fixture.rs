@@ -82,6 +82,7 @@ impl Fixture {
             expires_at: None,
             created: Millis(0),
             ancestry: None,
+            log: None,
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(1), counter: 1 }, 0, version);
         KeyState::Causal(siblings)

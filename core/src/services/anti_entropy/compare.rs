@@ -70,6 +70,7 @@ mod tests {
             expires_at: None,
             created: Default::default(),
             ancestry: None,
+            log: None,
         }
     }
 

@@ -434,6 +434,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
         expires_at: None,
         created: Millis(0),
         ancestry: None,
+        log: None,
     };
     let record = codec::record(&KeyState::Lww(Register::of(dot, version)));
     let (from, op) = (scene.id(0), OpId(77));

@@ -130,6 +130,7 @@ mod tests {
             expires_at: None,
             created: Millis(0),
             ancestry: None,
+            log: None,
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(actor), counter: 3 }, 2, version);
         KeyState::Causal(siblings)

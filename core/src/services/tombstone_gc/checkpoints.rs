@@ -4,7 +4,7 @@
 //! ```text
 //!   scan ─▶ do all replicas hold the same claim, with dead actors? (Confirm, `GcAction::Agree`)
 //!        ─▶ the GC coordinator's plugin folds their contributions (`retire`)
-//!        ─▶ the value is stored again under a hollow dot (see `model::version::checkpoint`)
+//!        ─▶ the value is stored again under a hollow dot (see `model::version::fragments::checkpoint`)
 //!        ─▶ a later scan finds the dot ─▶ do all hold it? (Confirm, Hold, Close, `GcAction::Retire`)
 //!        ─▶ the dead actors are retired
 //! ```

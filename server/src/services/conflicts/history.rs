@@ -1,13 +1,13 @@
 //! Builds the causal graph of a key.
 //!
 //! A key's causal context says which writes were replaced, but not by which version. Edges therefore come only
-//! from kept ancestors and from the receipts of stored resolutions. The graph may lack edges, but has no false one.
+//! from kept ancestors, edit logs and the receipts of stored resolutions. The graph may lack edges, but has no false one.
 
 use super::messages::{DOTS_MAX, Writers};
 use crate::services::messages::convert;
 use merganser_core::base::id::Dot;
 use merganser_core::model::request::SiblingView;
-use merganser_core::model::version::{Ancestor, KeyState, Lineage, Past, Stamp};
+use merganser_core::model::version::{Ancestor, KeyState, Lineage, Stamp, ancestors};
 use merganser_proto::v1::HistoryNode;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 const ANCESTORS_MAX: usize = 16;
 
 pub(super) fn of(live: &KeyState, versions: &[SiblingView], writers: &Writers) -> Vec<HistoryNode> {
-    let pasts: BTreeMap<Dot, Past> = match live {
+    let pasts: BTreeMap<Dot, Vec<Ancestor>> = match live {
         KeyState::Causal(siblings) => {
-            siblings.iter().map(|(dot, version)| (*dot, Past::of(*dot, version))).collect()
+            siblings.iter().map(|version| (version.0, ancestors(version))).collect()
         }
         _ => BTreeMap::new(),
     };
@@ -34,16 +34,15 @@ pub(super) fn of(live: &KeyState, versions: &[SiblingView], writers: &Writers) -
         parents,
         version: None,
     };
-    let earlier = ancestors
-        .iter()
-        .enumerate()
-        .map(|(index, one)| node(one.dot, Some(one.stamp), parents(&one.lineage, index)));
+    let earlier = ancestors.iter().enumerate().map(|(index, one)| {
+        node(one.dot, Some(one.stamp).filter(|it| *it != Stamp::default()), parents(&one.lineage, index))
+    });
     let mut nodes: Vec<HistoryNode> = earlier.collect();
     for (index, version) in (0..).zip(versions) {
         let dot = version.dots.first().copied();
         let past = dot.and_then(|dot| pasts.get(&dot));
         let mut own: Vec<u32> =
-            past.map(|past| parents(&past.ancestors()[0].lineage, lineages.len())).unwrap_or_default();
+            past.map(|past| parents(&past[0].lineage, lineages.len())).unwrap_or_default();
         if let (Some(receipt), []) = (&version.receipt, &own[..]) {
             for input in
                 receipt.merged_from.iter().take(DOTS_MAX).map(|dot| node(Some(*dot), None, Vec::new()))
@@ -60,9 +59,9 @@ pub(super) fn of(live: &KeyState, versions: &[SiblingView], writers: &Writers) -
 
 /// Returns the latest ancestors, each after those that it descends from. The latest one that several versions
 /// share is always among them.
-fn latest<'a>(pasts: impl Iterator<Item = &'a Past>) -> Vec<&'a Ancestor> {
+fn latest<'a>(pasts: impl Iterator<Item = &'a Vec<Ancestor>>) -> Vec<&'a Ancestor> {
     let mut kept: BTreeMap<&Lineage, (&Ancestor, bool)> = BTreeMap::new();
-    for ancestor in pasts.flat_map(|past| &past.ancestors()[1..]) {
+    for ancestor in pasts.flat_map(|past| &past[1..]) {
         kept.entry(&ancestor.lineage)
             .and_modify(|(_, is_shared)| *is_shared = true)
             .or_insert((ancestor, false));

@@ -277,7 +277,7 @@ impl Stage<'_> {
                 KeyState::Causal(it) => {
                     let mut values = it.visible().filter(|(_, version)| version.content.value().is_some());
                     values.all(|(dot, version)| {
-                        version.receipt.is_some() && !before.contains(*dot) && version.ancestry.is_none()
+                        version.receipt.is_some() && !before.contains(*dot) && !version.has_history()
                     })
                 }
                 _ => false,

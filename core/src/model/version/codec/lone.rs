@@ -148,6 +148,7 @@ mod tests {
             expires_at: random.random::<bool>().then(|| Millis(random.random_range(0..200))),
             created: Millis(random.random_range(0..3)),
             ancestry: None,
+            log: None,
         }
     }
 

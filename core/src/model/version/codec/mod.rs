@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   head  format 1 │ kind │ Paxos state? │ …        causal context and metadata, no values
-//!     causal   dots seen │ count │ per sibling: dot, version-head, created? │ requests done?
+//!     causal   dots seen │ count │ per sibling: dot, version-head, created?, tagged fields? │ requests done?
 //!     lww      0 or 1 │ dot, version-head
 //!     lattice  epoch │ dots removed │ stamp │ attempts? │ count │ per fragment: claim, hollow dots,
 //!              validation status, expires at?, length, value digest
@@ -10,15 +10,15 @@
 //!   version-head  flags │ stamp │ length or "as sibling i" │ value digest │ type? │ request? │ receipt?
 //!                 │ expires at? │ requests in the lineage? │ lineage? │ length and digest of the past?
 //!   requests done  count │ per request of a replaced version: stamp, dot, request
-//!   body  the values one after another, each followed by its version's past
+//!   body  the values one after another, each followed by its version's past or the body of its edit log
 //! ```
 //!
 //! The causal context can therefore be read without the values. Identical siblings share one copy of their
 //! value and keep all their dots (R1). Input from a disk or peer is untrusted. Compression and checksums are
 //! left to storage.
 
+use super::causal::done::{DONE_MAX, Done, DoneSet};
 use super::context::{put_dots, read_dots, read_stamp, take_stamp};
-use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
     Acceptor, Ancestry, Consensus, Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Lineage,
     Receipt, Register, RequestMark, Requests, Siblings, Stamp, ValidationStatus, Version,
@@ -34,6 +34,7 @@ mod attempts;
 mod consensus;
 mod lone;
 mod reuse;
+mod tagged;
 
 pub(crate) use acceptor::{put_ballot, read_ballot};
 pub(crate) use lone::Lone;
@@ -52,6 +53,8 @@ const EXPIRING_LATTICE: u8 = 6;
 const LATTICE_WITH_ATTEMPTS: u8 = 7;
 /// A causal state whose siblings each say when the key was created.
 const CAUSAL_WITH_CREATION: u8 = 8;
+/// Like `CAUSAL_WITH_CREATION`, and each sibling ends with a block of tagged fields.
+const CAUSAL_WITH_TAGS: u8 = 9;
 /// Added to the kind of a causal or `lww` state that begins with the Paxos state of its checked writes.
 const WITH_CONSENSUS: u8 = 64;
 
@@ -95,8 +98,13 @@ pub fn record(state: &KeyState) -> Record {
     };
     match state {
         KeyState::Causal(siblings) => {
-            let has_creation = siblings.iter().any(|(_, version)| version.created > Millis(0));
-            put_kind(&mut head, &mut values, if has_creation { CAUSAL_WITH_CREATION } else { CAUSAL });
+            let kind_of = |(_, version): &(Dot, Version)| match version {
+                Version { log: Some(_), .. } => CAUSAL_WITH_TAGS,
+                Version { created: Millis(1..), .. } => CAUSAL_WITH_CREATION,
+                _ => CAUSAL,
+            };
+            let kind = siblings.iter().map(kind_of).max().unwrap_or(CAUSAL);
+            put_kind(&mut head, &mut values, kind);
             put_dots(&mut head, siblings.seen());
             head.varint(siblings.len() as u64);
             for ((dot, version), (place, first)) in
@@ -104,8 +112,11 @@ pub fn record(state: &KeyState) -> Record {
             {
                 let shared = (first < place).then_some(first);
                 put_version(&mut head, &mut values, *dot, version, shared);
-                if has_creation {
+                if kind != CAUSAL {
                     head.varint(version.created.0);
+                }
+                if kind == CAUSAL_WITH_TAGS {
+                    tagged::put(&mut head, &mut values, version);
                 }
             }
             put_done(&mut head, siblings.done());
@@ -214,7 +225,10 @@ pub fn sized_bytes(state: &KeyState) -> u64 {
         KeyState::Causal(siblings) => {
             let values: std::collections::BTreeSet<&Bytes> =
                 siblings.iter().filter_map(|(_, version)| version.content.value()).collect();
-            let pasts = siblings.iter().map(|(_, version)| version.past()).filter(|past| !past.is_empty());
+            let pasts = siblings
+                .iter()
+                .map(|(_, version)| version.log.as_ref().map_or(version.past(), |log| &log.body));
+            let pasts = pasts.filter(|past| !past.is_empty());
             values.into_iter().chain(pasts).map(size).sum()
         }
         KeyState::Lww(register) | KeyState::Atomic(Acceptor { register, .. }) => {
@@ -300,14 +314,17 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
     let (kind, has_consensus) = split_kind(head.u8("state kind")?);
     let consensus = if has_consensus { Some(consensus::read(&mut head, values)?) } else { None };
     let state = match kind {
-        kind @ (CAUSAL | CAUSAL_WITH_CREATION) => {
+        kind @ (CAUSAL | CAUSAL_WITH_CREATION | CAUSAL_WITH_TAGS) => {
             let seen = read_dots(&mut head)?;
             let count = head.count(12, "siblings")?;
             let mut versions: Vec<(Dot, Version)> = Vec::with_capacity(count);
             for _ in 0..count {
                 let (dot, mut version) = read_version(&mut head, values, &versions)?;
-                if kind == CAUSAL_WITH_CREATION {
+                if kind != CAUSAL {
                     version.created = Millis(head.varint("creation")?);
+                }
+                if kind == CAUSAL_WITH_TAGS {
+                    tagged::read(&mut head, values, &mut version)?;
                 }
                 versions.push((dot, version));
             }
@@ -365,7 +382,7 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
 #[inline(always)]
 fn split_kind(byte: u8) -> (u8, bool) {
     match byte.wrapping_sub(WITH_CONSENSUS) {
-        kind @ (CAUSAL | CAUSAL_WITH_CREATION | LWW) => (kind, true),
+        kind @ (CAUSAL | CAUSAL_WITH_CREATION | CAUSAL_WITH_TAGS | LWW) => (kind, true),
         _ => (byte, false),
     }
 }
@@ -374,7 +391,7 @@ fn split_kind(byte: u8) -> (u8, bool) {
 pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
     let [FORMAT, kind, ..] = head else { return Err(Malformed("state kind")) };
     match split_kind(*kind).0 {
-        CAUSAL | CAUSAL_WITH_CREATION => Ok(Kind::Causal),
+        CAUSAL | CAUSAL_WITH_CREATION | CAUSAL_WITH_TAGS => Ok(Kind::Causal),
         LWW => Ok(Kind::Lww),
         ATOMIC => Ok(Kind::Atomic),
         LATTICE | OLD_LATTICE | EXPIRING_LATTICE | LATTICE_WITH_ATTEMPTS => Ok(Kind::Lattice),
@@ -692,7 +709,17 @@ fn read_version(
     let ancestry = lineage.map(|lineage| Box::new(Ancestry { lineage, past, requests }));
     Ok((
         dot,
-        Version { content, stamp, content_type, request, receipt, expires_at, created: Millis(0), ancestry },
+        Version {
+            content,
+            stamp,
+            content_type,
+            request,
+            receipt,
+            expires_at,
+            created: Millis(0),
+            ancestry,
+            log: None,
+        },
     ))
 }
 

@@ -44,6 +44,7 @@ mod tests {
                 expires_at: None,
                 created: Default::default(),
                 ancestry: None,
+                log: None,
             };
             let (seen, earlier) = (siblings.seen().clone(), siblings.done().clone());
             siblings.write(&seen, Dot { actor: ActorId(1), counter }, counter - 1, version);

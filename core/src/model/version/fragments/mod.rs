@@ -14,19 +14,22 @@
 //!
 //! This module never calls the plugin. [`Fragments::joined`] takes its result.
 
+mod antichain;
 mod attempts;
+pub(super) mod checkpoint;
 mod expiry;
 mod milestones;
 mod seen_marks;
+pub(super) mod validation;
 
 pub use attempts::{LATEST_WRITES_MAX, RETRIES_MAX, StoredAttempt};
 pub use milestones::{Milestone, RECOGNIZED_MIN};
 pub use seen_marks::SeenMarks;
 
-use super::antichain::within_another;
 use super::expiry::later_expiry;
 use super::{DotSet, Stamp, ValidationStatus};
 use crate::base::id::{Dot, Millis};
+use antichain::within_another;
 use bytes::Bytes;
 use std::borrow::Cow;
 

@@ -3,52 +3,48 @@
 //! The candidates are the value that the client had, and all values that lie within the client's lineage, from the
 //! coordinator's state and from the inputs of a merge. They are kept in this order until the space is used up:
 //!
-//! 1. The parent and, if the keyspace merges at write, the values that replay needs (see `pins` and `undo`).
+//! 1. The parent.
 //! 2. The common ancestor with each sibling that the write leaves live.
 //! 3. For each primary that has been silent, the values from when it was last heard. It may be accepting writes
 //!    that descend from one of them.
 //! 4. The newest values.
 //! 5. The first values from after a primary was last heard. Their clients may have retried them on its side.
 //!
-//! A put never waits or fails for lack of an ancestor.
+//! A put never waits or fails for lack of an ancestor. A document has an edit log instead, once its cluster's upgrade
+//! is finalized.
 
-mod lineage;
 mod past;
 mod requests;
-mod undo;
 
 use super::shown_values::ShownValues;
-use super::{Change, Write, pins};
-use crate::base::id::Millis;
+use super::{Change, Write};
+use crate::base::id::{Dot, Millis};
 use crate::base::limits::CLIENT_STATE_BYTES_MAX;
 use crate::base::mutant::mutant;
-use crate::cluster::membership::MemberState;
+use crate::cluster::membership::Membership;
 use crate::model::version::{
-    Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, EditId, Edits, Lineage, Parent, Past, Pin,
-    RequestMark, Requests, Shown, Siblings, StoredEdit, StoredRequest, Version, WriteKind, delete_before_all,
+    Ancestor, Ancestry, AppliedEdit, DotSet, EDITS_MAX, Edits, Lineage, Parent, Past, RequestMark, Requests,
+    Shown, Siblings, StoredEdit, StoredRequest, Version, WriteKind,
 };
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::draft::Issued;
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
-use lineage::span_start;
-use past::{dropped_join, during_failover, edits_after, keep, within};
+use past::{during_failover, edits_after, keep, within};
 
 /// How many writes may have reached a primary after its last message.
 const IN_FLIGHT: usize = 2;
 
 /// The index of a [`Past`], and of an ancestor in it.
-pub(super) type Place = (usize, usize);
+type Place = (usize, usize);
 
-/// What a new version is made from, in an era that can be compared with its client's.
+/// What a new version is made from.
 #[derive(Clone, Copy)]
 struct Sources<'a> {
     /// The coordinator's state.
     siblings: &'a Siblings,
     /// The versions that the write's merge has read.
     inputs: Option<&'a Siblings>,
-    /// The pasts of the unexpired versions of both.
-    pasts: &'a [Past],
     /// The lineage that the client had.
     read: &'a Lineage,
 }
@@ -67,22 +63,15 @@ impl Write {
         let membership = cluster_view.membership;
         let count = self.target.if_ancestors(|| self.target.entry.settings.ancestors as usize)?;
         let (seen, wall) = (self.seen(), membership.wall_time(ctx.now));
-        let Parent { mut lineage, shown, .. } =
-            match self.stored_context().and_then(|it| it.parent.as_deref()) {
-                Some(parent) => parent.clone(),
-                None if seen.is_empty() => self.parent_of_creation(siblings, wall),
-                None => Parent::new(Lineage::unknown(issued.dot), Shown::Unknown),
-            };
-        let siblings = &*siblings.in_common_era(Some(&lineage));
-        let begins_era = self.begins_era(ctx, cluster_view, siblings, &lineage, issued);
-        let era_starts = siblings.inherited_era_starts(&lineage, begins_era);
-        if begins_era {
-            lineage = lineage.shortened();
-        }
+        let Parent { mut lineage, shown } = match self.stored_context().and_then(|it| it.parent.as_deref()) {
+            Some(parent) => parent.clone(),
+            None if seen.is_empty() => Parent { lineage: Lineage::default(), shown: Shown::Unknown },
+            None => Parent { lineage: Lineage::unknown(issued.dot), shown: Shown::Unknown },
+        };
         let read = lineage.clone();
         let unexpired = || siblings.iter().filter(|(_, version)| !version.is_expired(wall));
         let mut pasts: Vec<Past> = unexpired().map(|(dot, version)| Past::of(*dot, version)).collect();
-        let inputs = self.inputs.as_ref().map(|inputs| inputs.in_common_era(Some(&read)));
+        let inputs = self.inputs.as_deref();
         for (dot, version) in inputs.iter().flat_map(|inputs| inputs.iter()) {
             if !version.is_expired(wall) && siblings.iter().all(|(live, _)| live != dot) {
                 pasts.push(Past::of(*dot, version));
@@ -98,25 +87,17 @@ impl Write {
             _ => None,
         };
         let defers_era = self.target.entry.settings.merge_at_write;
-        let sources = Sources { siblings, inputs: inputs.as_deref(), pasts: &pasts, read: &read };
-        let requests =
-            Some(Requests { defers_era, ..self.requests(ctx, cluster_view, sources, &era_starts, request) });
+        let sources = Sources { siblings, inputs, read: &read };
+        let requests = Some(Requests { defers_era, ..self.requests(ctx, cluster_view, sources, request) });
         if mutant!(ctx, LineageIsContext) {
             lineage.dots.join(&seen);
         }
-        let Change::Put { value, base, receipt, .. } = &self.change else {
+        let Change::Put { value, base, .. } = &self.change else {
             return Some(Box::new(Ancestry { lineage, past: Bytes::new(), requests }));
         };
 
         // A value that was deleted keeps none of its ancestors.
         let mut candidates = if shown == Shown::Nothing { Vec::new() } else { within(&pasts, &read) };
-        if receipt.is_some()
-            && self.target.entry.settings.merge_at_write
-            && let Some(original) = siblings.missing_original().filter(|it| it.successor.is_some())
-        {
-            // This write-back has left the original out. Replay would take a value of it for a concurrent creation.
-            candidates.retain(|(kept, _)| kept.lineage.dots.intersection(&original.left_out).is_empty());
-        }
         let is_stored = candidates.iter().any(|(it, _)| it.lineage == read && it.dot.is_some());
         let parent_value = || {
             let live = siblings.values().filter(|(dot, _)| seen.contains(*dot));
@@ -140,7 +121,6 @@ impl Write {
                 content_type: newest.and_then(|newest| newest.content_type.clone()),
                 has_value: parent.is_some(),
                 edit: None,
-                pin: None,
             };
             candidates.retain(|(other, _)| other.lineage != read);
             candidates.push((ancestor.clone(), (pasts.len(), 0)));
@@ -154,44 +134,16 @@ impl Write {
             content_type: None,
             has_value: true,
             edit: None,
-            pin: None,
         };
         let mut edits = Edits::default();
-        let logs = undo::inherited(&pasts, &read);
         if self.target.entry.settings.merge_at_write {
-            let is_blind = self.stored_context().is_none() && requests.is_some();
-            let id = self.edit.or(mark.filter(|_| is_blind).map(EditId::of_blind_put));
-            let new = id.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
+            let new = self.edit.map(|id| AppliedEdit { at: wall, dot: issued.dot, id });
             edits = edits_after(&pasts, &seen, &read, new, EDITS_MAX);
-            own.edit = id.map(|id| StoredEdit { id, previous: issued.previous, lacks_base });
-            let is_last = unexpired().all(|(dot, _)| seen.contains(*dot)) && !read.follows_merge();
-            let settled_at = is_last.then(|| self.settled_at(ctx, membership));
-            let pin = Pin { at: wall, by: issued.dot };
-            // Another coordinator may have applied the first attempt, and replay must then leave this one out. It must
-            // also recognize a put without a base.
-            own.pin = (self.has_other_attempt(siblings) || lacks_base).then_some(pin);
-            pins::set(&mut candidates, &pasts, &read, (pin, own.pin.is_some()), settled_at);
-            // The new version takes over the log of its parent. Any other is lost with the value at which it starts.
-            for (candidate, _) in candidates.iter_mut().filter(|(it, _)| it.lineage != read) {
-                if logs.iter().any(|log| candidate.dot == Some(log.start)) {
-                    candidate.pin.get_or_insert(pin);
-                }
-            }
-            let silent = self.primaries.iter().filter(|node| membership.state_of(**node) != MemberState::Up);
-            for node in silent {
-                for index in during_failover(&candidates, membership.last_message_at(*node, ctx.now), count) {
-                    candidates[index].0.pin.get_or_insert(pin);
-                }
-            }
+            own.edit = self.edit.map(|id| StoredEdit { id, previous: issued.previous, lacks_base });
         }
 
         let lineages: Vec<&Lineage> = candidates.iter().map(|(ancestor, _)| &ancestor.lineage).collect();
         let mut order = read.latest_within(&lineages);
-        if self.target.entry.settings.merge_at_write {
-            // It shows replay that the document owes nothing to the writes before it.
-            order.extend(delete_before_all(candidates.iter().map(|(ancestor, _)| ancestor)));
-        }
-        order.extend(pins::kept(candidates.iter().map(|(ancestor, _)| ancestor)));
         for ((dot, _), past) in unexpired().zip(&pasts) {
             if !seen.contains(*dot)
                 && let Some(common) = read.intersection(&past.ancestors()[0].lineage)
@@ -213,12 +165,6 @@ impl Write {
         let mut past =
             keep(Past::alone(own, Some(value.clone())), &mut pasts, &candidates, order, value.len());
         past.edits = edits;
-        if self.target.entry.settings.merge_at_write && requests.is_some() {
-            // A client's own merge of siblings is a join that no version keeps.
-            past.recorded_join =
-                Some(if lacks_base { issued.stamp } else { dropped_join(&past, &pasts, &seen, &read) });
-            undo::keep(&mut past, &mut pasts, logs, value.len(), self.reach(ctx, cluster_view));
-        }
         let encoded = past.encode();
         let fits = siblings.size_bytes(&seen) + value.len() + encoded.len() <= CLIENT_STATE_BYTES_MAX;
         let lineage = past.ancestors()[0].lineage.clone();
@@ -230,7 +176,7 @@ impl Write {
 ///
 /// It does not replace the versions that its client built on, but that this node has not received. Only they have
 /// their requests, and the earlier values and edit ids that a join needs. Its lineage hides them until a later write
-/// inherits those (see `model::version::redundant`).
+/// inherits those (see `model::version::ancestry::redundant`).
 pub(super) fn replaced_by(
     ctx: &StepContext,
     version: &Version,
@@ -259,4 +205,18 @@ pub(super) fn replaced_by(
         }
         _ => replaced,
     }
+}
+
+/// Returns where the span starts by which a write extends its client's lineage. It must cover no other write of the key.
+///
+/// The state may lack dots that this node issued before the key was garbage collected, and an old context can
+/// bring an earlier one back. The span therefore starts at the previous dot only if no collection can have
+/// followed that dot. A node knows that only of its own actor.
+fn span_start(membership: &Membership, pasts: &[Past], issued: Issued) -> u64 {
+    let previous = Dot { counter: issued.previous, ..issued.dot };
+    let is_exact = (issued.dot.actor == membership.actor()
+        && issued.previous >= membership.collected_counter())
+        || pasts.iter().flat_map(Past::ancestors).any(|ancestor| ancestor.dot == Some(previous))
+        || pasts.iter().flat_map(|past| past.edits.iter()).any(|edit| edit.dot == previous);
+    if is_exact { issued.previous } else { issued.dot.counter - 1 }
 }

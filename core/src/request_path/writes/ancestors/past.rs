@@ -2,23 +2,22 @@
 
 use super::Place;
 use crate::base::id::Millis;
-use crate::model::version::{Ancestor, AppliedEdit, DotSet, Edits, Lineage, PAST_ENTRIES_MAX, Past, Stamp};
-use crate::request_path::writes::pins::PINNED_BYTES_MAX;
+use crate::model::version::{Ancestor, AppliedEdit, DotSet, Edits, Lineage, Past};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The deltas of a version may take as many bytes as its value, and at least this many. The first is kept even
 /// if it is larger.
 const DELTA_BYTES_MIN: usize = 4 << 10;
-/// The maximum number of ancestors, apart from pinned ones.
-const UNPINNED_MAX: usize = 100;
+/// The maximum number of ancestors.
+const ANCESTORS_MAX: usize = 100;
 /// No more deltas are computed once this many have not fitted.
 const MISFITS_MAX: usize = 2;
 /// For how long after a primary's last message writes may fail, before they are routed around it.
 const FAILOVER_MS_MAX: u64 = 10_000;
 
 /// Returns the indexes of the first `count` values that were written just after a primary was last heard, and of the
-/// value before them. Replay can leave out an abandoned attempt only if it has the values before and after it.
+/// value before them. A merge needs the values before and after an abandoned attempt.
 pub(super) fn during_failover(
     candidates: &[(Ancestor, Place)],
     heard_at: Millis,
@@ -39,12 +38,6 @@ pub(super) fn edits_after(
     limit: usize,
 ) -> Edits {
     let is_seen = |past: &Past| past.ancestors()[0].dot.is_some_and(|dot| seen.contains(dot));
-    if let ([only], Some(new)) = (pasts, new)
-        && is_seen(only)
-        && let Some(edits) = only.edits.appended(new, limit)
-    {
-        return edits;
-    }
     let mut inherited = Vec::new();
     for past in pasts {
         // A lineage does not list the writes from before its era.
@@ -69,12 +62,7 @@ pub(super) fn within(pasts: &[Past], lineage: &Lineage) -> Vec<(Ancestor, Place)
     }
     let labelled = |(lineage, (ancestor, place)): (&Lineage, (&Ancestor, Place))| {
         (
-            Ancestor {
-                lineage: lineage.clone(),
-                content_type: ancestor.content_type.clone(),
-                pin: None,
-                ..*ancestor
-            },
+            Ancestor { lineage: lineage.clone(), content_type: ancestor.content_type.clone(), ..*ancestor },
             place,
         )
     };
@@ -92,7 +80,6 @@ pub(super) fn keep(
     value_bytes: usize,
 ) -> Past {
     let (mut bytes_left, mut misfits) = (value_bytes.max(DELTA_BYTES_MIN), 0);
-    let (mut pinned_bytes_left, mut unpinned) = (PINNED_BYTES_MAX, 0);
     // Where each ancestor in `past` came from.
     let mut places: Vec<Option<Place>> = vec![None];
     places.reserve(candidates.len());
@@ -100,11 +87,7 @@ pub(super) fn keep(
     let mut is_tried = vec![false; candidates.len()];
     for candidate in order {
         let (ancestor, place @ (version, index)) = &candidates[candidate];
-        let is_pinned = ancestor.pin.is_some();
-        let bytes_left = if is_pinned { &mut pinned_bytes_left } else { &mut bytes_left };
-        // Pins must not crowd out the newest values. Another coordinator may just have merged any of those.
-        let is_full = places.len() > PAST_ENTRIES_MAX || (!is_pinned && unpinned >= UNPINNED_MAX);
-        if std::mem::replace(&mut is_tried[candidate], true) || is_full {
+        if std::mem::replace(&mut is_tried[candidate], true) || places.len() > ANCESTORS_MAX {
             continue;
         }
         let reused = pasts[*version].delta(*index).and_then(|(reference, delta)| {
@@ -114,7 +97,7 @@ pub(super) fn keep(
         let (delta, value) = match reused {
             Some(delta) => (Some(delta), None),
             None if !ancestor.has_value => (None, None),
-            None if misfits >= MISFITS_MAX || *bytes_left == 0 => continue,
+            None if misfits >= MISFITS_MAX || bytes_left == 0 => continue,
             None => {
                 let Some(value) = pasts[*version].value(*index) else { continue };
                 let Some(delta) = past.delta_to(nearest(&past, ancestor), &value) else { continue };
@@ -122,34 +105,15 @@ pub(super) fn keep(
             }
         };
         let bytes = delta.as_ref().map_or(0, |(_, delta)| delta.len());
-        if bytes > *bytes_left && places.len() > 1 {
+        if bytes > bytes_left && places.len() > 1 {
             misfits += 1;
             continue;
         }
-        *bytes_left = bytes_left.saturating_sub(bytes);
+        bytes_left = bytes_left.saturating_sub(bytes);
         past.push(ancestor.clone(), delta, value);
         places.push(Some(*place));
-        unpinned += usize::from(!is_pinned);
     }
     past
-}
-
-/// Returns the stamp of the newest join that a new version descends from, and that its `past` does not keep. Any value
-/// that no version has stored may be a join. The version's client has `seen` these dots, and had the lineage `read`.
-pub(super) fn dropped_join(past: &Past, pasts: &[Past], seen: &DotSet, read: &Lineage) -> Stamp {
-    let mut newest = pasts.iter().map(Past::dropped_join).max().unwrap_or_default();
-    for source in pasts {
-        let is_replaced = source.ancestors()[0].dot.is_some_and(|dot| seen.contains(dot));
-        for join in source.ancestors().iter().filter(|it| it.dot.is_none() && it.has_value) {
-            if join.stamp > newest
-                && (is_replaced || join.lineage.within(read))
-                && !past.ancestors().iter().any(|kept| kept.lineage == join.lineage)
-            {
-                newest = join.stamp;
-            }
-        }
-    }
-    newest
 }
 
 /// Returns the index of the value in `past` that was written soonest after `ancestor`, and so is likely to

@@ -125,11 +125,7 @@ impl Write {
             if !has_read {
                 (context.parent, context.requests) = (deletes.parent, deletes.requests);
             } else if context.is_empty() {
-                let of_deletes = deletes.parent.as_deref();
-                context.parent =
-                    shown.map(|shown| Box::new(Parent::following(of_deletes, Lineage::default(), shown)));
-            } else if let (Some(parent), Some(of_deletes)) = (&mut context.parent, &deletes.parent) {
-                parent.add_eras_of(of_deletes);
+                context.parent = shown.map(|shown| Box::new(Parent { lineage: Lineage::default(), shown }));
             }
             context.seen.join(&deletes.seen);
             context.stamp = context.stamp.max(deletes.stamp);

@@ -14,7 +14,9 @@ use crate::request_path::attempt::Attempt;
 use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
-use crate::request_path::writes::change::{check_base, context_of, of_operation, time_to_live};
+use crate::request_path::writes::change::{
+    check_base, context_of, context_of_base, of_operation, time_to_live,
+};
 use crate::request_path::writes::{Change, Condition, RETRY_AFTER_MS, ReplyDetails};
 use crate::runtime::draft::Issued;
 use crate::runtime::step::{StepContext, Timer};
@@ -50,6 +52,7 @@ impl Write {
             change,
             edit: None,
             inputs: None,
+            logged: None,
             began_at: ctx.now,
             deadline,
             until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
@@ -127,8 +130,9 @@ impl Writes {
             | Operation::Import { .. }
             | Operation::GetOutcome(_) => return Ok(()),
         };
-        let context =
-            context_of(cluster_view, &admitted.target, &basis, &change, request.operation.is_patch())?;
+        let target = &admitted.target;
+        let context = context_of(cluster_view, target, &basis, &change, request.operation.is_patch())
+            .or_else(|problem| context_of_base(cluster_view, target, &request.operation, problem))?;
         check_base(context.as_ref(), &change)?;
         ctx.counters.writes += 1;
         let attempt = Attempt::new(&request, request_id, change.fingerprint());

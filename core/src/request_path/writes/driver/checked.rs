@@ -13,10 +13,10 @@ use crate::base::id::{Dot, Millis, OpId};
 use crate::base::mutant::mutant;
 use crate::model::request::Problem;
 use crate::model::version::acceptor::{History, PastWrite};
-use crate::model::version::{Ballot, CheckedDots, Consensus, Context, KeyState, Past, SKEW_MS_MAX, Stamp};
+use crate::model::version::{Ballot, CheckedDots, Consensus, Context, KeyState, SKEW_MS_MAX, Stamp};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::admitted::{Evaluated, Evaluation};
-use crate::request_path::attempt::Found;
+use crate::request_path::attempt::{Found, find_edit, of_sibling};
 use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::{Change, Condition, DotIssuer, ReplyDetails};
@@ -416,7 +416,7 @@ impl Write {
         }
         let is_remembered = self.is_remembered(ctx, history, wall);
         if is_remembered == Some(false) {
-            self.earlier = self.earlier_dot(self.find_in_document(state))?;
+            self.earlier = self.earlier_dot(self.find_in_document(state, wall))?;
             if self.earlier.is_some() {
                 return Ok(());
             }
@@ -474,30 +474,21 @@ impl Write {
     }
 
     /// Looks for an attempt that the history has forgotten among the edits of a document, which reach much further back.
-    fn find_in_document(&self, state: &KeyState) -> Found {
+    fn find_in_document(&self, state: &KeyState, wall: Millis) -> Found {
         let (KeyState::Causal(siblings), Some(checked), Some(edit)) = (state, &self.checked, self.edit)
         else {
             return Found::Unknown;
         };
-        let pasts = Vec::from_iter(siblings.visible().map(|(dot, version)| Past::of(*dot, version)));
-        // The id of another put's edit is the same if it has the same value and base.
-        let is_by_request = self.is_patch() || self.merge_options().update.is_some();
-        let edits = || pasts.iter().flat_map(|past| past.edits.iter());
-        if let Some(applied) = edits().find(|applied| applied.id == edit && is_by_request) {
-            return Found::Applied(Issued {
-                dot: applied.dot,
-                previous: applied.dot.counter - 1,
-                stamp: state.stamp(),
-            });
+        let log = siblings.edit_log(wall);
+        if log.has(edit) {
+            // The id of another put's edit is the same if it has the same value and base.
+            let own = log.dot_of(edit).map(|dot| of_sibling(dot, state.stamp()));
+            let found = own.or_else(|| find_edit(edit, siblings, wall));
+            return found.filter(|_| self.has_edit_id_of_request()).map_or(Found::Unknown, Found::Applied);
         }
-        let earliest = checked.first_sent_at.filter(|_| !self.was_proposed());
-        let reaches_back =
-            |past: &Past| past.edits.iter().next().zip(earliest).is_some_and(|(oldest, at)| oldest.at < at);
-        let is_listed = edits().any(|applied| applied.id == edit);
-        if !is_listed && !pasts.is_empty() && pasts.iter().all(reaches_back) {
-            Found::New
-        } else {
-            Found::Unknown
-        }
+        let (began_at, forgotten_at) = log.memory();
+        let reaches_back = |earliest: Millis| began_at.max(forgotten_at).millis < earliest.0;
+        let earliest = checked.first_sent_at.filter(|_| !self.was_proposed() && !siblings.is_empty());
+        if earliest.is_some_and(reaches_back) { Found::New } else { Found::Unknown }
     }
 }

@@ -9,6 +9,7 @@ mod plain;
 mod register;
 mod validation;
 
+pub(super) use document::Logged;
 pub(super) use lattice::{Lattice, release_dot, value_of};
 
 use super::driver::{Probe, Read, Turns};

@@ -13,6 +13,7 @@ use crate::base::mutant::mutant;
 use crate::model::catalog::DeleteSemantics;
 use crate::model::request::Problem;
 use crate::model::version::context::SPANS_ALERT;
+use crate::model::version::edit_log::EditLog;
 use crate::model::version::{
     Context, Deletion, DotSet, FIRST_ATTEMPTS, KeyState, Lineage, Parent, Past, RequestMark, Shown, Siblings,
     Version, filled,
@@ -26,7 +27,15 @@ use crate::runtime::draft::{Applied, Draft, Issued};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
+/// The most spans in the context of a reply to a document's write. The write itself stands for all that it replaced.
+const DOCUMENT_SPANS_MAX: usize = 64;
+
 pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
+    if let Input::Start = input
+        && cx.cluster_view.merges_at_write(&cx.write.target.entry)
+    {
+        cx.write.edit = cx.write.edit_id();
+    }
     match input {
         Input::Start if needs_current_state(cx) => Ok(cx.catch_up().map_or(Step::Load, Step::Read)),
         Input::Start => {
@@ -40,7 +49,9 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
         Input::Loaded(state) if cx.write.is_outdated_resolution(cx.cluster_view, state) => {
             Err(Problem::Stale { missing: Vec::new() })
         }
-        Input::Loaded(_) => Ok(Step::Commit),
+        Input::Loaded(state) => {
+            Ok(cx.write.find_in_log(state, cx.wall())?.map_or(Step::Commit, Step::Resend))
+        }
         Input::Repeated(_, issued) => Ok(Step::Resend(issued)),
         _ => unreachable!("a plain write takes no such step"),
     }
@@ -70,7 +81,9 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     write.check_is_new(ctx, &issuer.cluster_view(), state)?;
     write.recheck_condition(ctx, &issuer.cluster_view(), state)?;
     write.check_leaves_no_sibling(&issuer.cluster_view(), state, wall)?;
+    let KeyState::Causal(stored) = state else { unreachable!("a keyspace has one kind") };
     let (known, mut seen) = (state.seen(), write.seen());
+    let has_log = write.has_edit_log(&issuer.cluster_view(), stored);
     let created = created(write, &issuer.cluster_view(), state, wall);
     issuer.observe(ctx, draft, &seen, &known);
     if seen.first_attempts() > 0 && seen.without(&[FIRST_ATTEMPTS]).within(&known) {
@@ -82,8 +95,21 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     let Some(issued) = issuer.issue_for(ctx, write, &mut shared.last_dots, draft, &known) else {
         return Ok(Commit::Needs(Applied::NoDot));
     };
+    let (mark, ancestry, log, replaced) = if has_log {
+        let recorded = write.record(ctx, &issuer.cluster_view(), &mut shared.full_reads, draft, issued);
+        seen = recorded.seen;
+        let mark = mark_of(write).zip(write.attempt).map(|(mark, attempt)| mark.with_rank(attempt.rank()));
+        (mark, None, Some(Box::new(recorded.log)), Some(recorded.replaced))
+    } else {
+        let mark = cover_earlier_attempts(write, ctx, &known, &mut seen);
+        (
+            mark,
+            write.ancestry(ctx, &issuer.cluster_view(), &shared.shown_values, stored, (issued, mark)),
+            None,
+            None,
+        )
+    };
     let Some(KeyState::Causal(siblings)) = draft.state_mut() else { unreachable!("a keyspace has one kind") };
-    let mark = cover_earlier_attempts(write, ctx, &known, &mut seen);
     let settings = &write.target.entry.settings;
     // A resolver's delete can be undone, so it leaves the log as it is.
     let deletion = match (&write.change, settings.conflict_log_ms) {
@@ -91,16 +117,14 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
         _ => None,
     };
     let delete_wins = settings.delete_semantics == DeleteSemantics::DeleteWins;
-    let ancestry =
-        write.ancestry(ctx, &issuer.cluster_view(), &shared.shown_values, siblings, (issued, mark));
-    let version = Version { created, ancestry, ..write.change.take_version(issued.stamp, mark) };
-    let parent = version.ancestry.as_ref().map(|ancestry| {
+    let version = Version { created, ancestry, log, ..write.change.take_version(issued.stamp, mark) };
+    let parent = version.has_history().then(|| {
         let shown = Shown::of(version.content.value().map(|value| &value[..]));
-        let lineage = ancestry.lineage.clone().for_client(version.defers_era());
-        Box::new(Parent::with_eras(lineage, shown, version.replaced_eras()))
+        let lineage = Lineage::of_version(issued.dot, &version).for_client(version.defers_era());
+        Box::new(Parent { lineage, shown })
     });
     let replaced = if !mutant!(ctx, ContextIgnored) {
-        replaced_by(ctx, &version, siblings, &seen)
+        replaced.or_else(|| replaced_by(ctx, &version, siblings, &seen))
     } else {
         Some(DotSet::new())
     };
@@ -139,7 +163,10 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
 /// so one unseen edit keeps all of it.
 fn outlasts_delete(after: &Siblings, write: &Write, wall: Millis) -> bool {
     let seen = write.context.as_ref().map(Context::required).unwrap_or_default();
-    after.visible().filter(|(_, version)| !version.is_gone(wall)).any(|(dot, version)| {
+    after.visible().filter(|(_, version)| !version.is_gone(wall)).any(|entry @ (dot, version)| {
+        if version.log.is_some() {
+            return !EditLog::of([entry].into_iter()).is_independent_of(&seen);
+        }
         let lineage = Lineage::of_version(*dot, version);
         lineage.era.is_some() || !lineage.dots.intersection(&seen).is_empty()
     })
@@ -188,10 +215,20 @@ pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &
             .if_ancestors(|| {
                 written_earlier(siblings, earlier.dot)
                     .or_else(|| deleted_earlier(cx.write, siblings, earlier))
+                    .or_else(|| merged_since(cx.write, siblings, earlier.dot))
             })
             .flatten();
     }
-    applied_write.seen = filled(&applied_write.seen, siblings);
+    if !siblings.has_edit_log() {
+        applied_write.seen = filled(&applied_write.seen, siblings);
+    } else if applied_write.seen.spans().len() > DOCUMENT_SPANS_MAX {
+        // A dead dot may be another client's edit, which a delete with this context would count as seen.
+        applied_write.seen = applied_write.issued.claim();
+    }
+}
+
+fn mark_of(write: &Write) -> Option<RequestMark> {
+    Some(write.mark()?.with_context(context_hash(write.request.as_ref()?)))
 }
 
 /// Adds the write's earlier attempts to `seen`, if this is a retry, or the key or the client knows of one. Returns
@@ -202,8 +239,7 @@ fn cover_earlier_attempts(
     known: &DotSet,
     seen: &mut DotSet,
 ) -> Option<RequestMark> {
-    let attempt = write.attempt?;
-    let mark = attempt.mark().with_context(context_hash(write.request.as_ref()?));
+    let (attempt, mark) = (write.attempt?, mark_of(write)?);
     let may_cover = write.is_retry() && known.has_room_for_first_attempt();
     // An attempt that arrives after a later one must not be covered at once.
     let lowest = known.uncovered_rank(mark).max(seen.uncovered_rank(mark));
@@ -227,9 +263,7 @@ fn written_earlier(siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
             value => Shown::of(value.as_deref()),
         };
         let lineage = past.ancestors()[index].lineage.clone().for_client(version.defers_era());
-        // An ancestor's replaced eras are not known, but its client does not replace the version that has inherited them.
-        let replaced = if index == 0 { version.replaced_eras() } else { Vec::new() };
-        Some(Box::new(Parent::with_eras(lineage, shown, replaced)))
+        Some(Box::new(Parent { lineage, shown }))
     })
 }
 
@@ -245,7 +279,14 @@ fn deleted_earlier(write: &Write, siblings: &Siblings, earlier: Issued) -> Optio
     let listed = siblings.requests().find(|listed| listed.dot == earlier.dot);
     lineage.dots.join(&listed.map_or_else(|| DotSet::only(earlier.dot), |listed| listed.span()));
     let lineage = lineage.for_client(write.target.entry.settings.merge_at_write);
-    Some(Box::new(Parent::following(context.parent.as_deref(), lineage, Shown::Nothing)))
+    Some(Box::new(Parent { lineage, shown: Shown::Nothing }))
+}
+
+/// Like [`written_earlier`], for a blind put that a document has absorbed. It was stored as it was sent.
+fn merged_since(write: &Write, siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
+    let (Change::Put { value, .. }, None) = (&write.change, &write.context) else { return None };
+    let parent = || Box::new(Parent { lineage: Lineage::unknown(dot), shown: Shown::of(Some(value)) });
+    (siblings.has_edit_log() && !write.is_patch()).then(parent)
 }
 
 /// Rejects a write that would exceed a key's sibling or size limit (R12). A write that covers no live sibling

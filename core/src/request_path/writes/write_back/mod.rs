@@ -26,7 +26,7 @@ use crate::model::catalog::Policy;
 use crate::model::plugin::PluginAnswer;
 use crate::model::storage_key;
 use crate::model::target::Target;
-use crate::model::version::{Context, DotSet, KeyState, Receipt, Shown, Siblings, Stamp, expiry};
+use crate::model::version::{Context, KeyState, Receipt, Shown, Siblings, Stamp, expiry};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::admitted::{Admitted, PreReadResult};
 use crate::request_path::class::FlowKind;
@@ -48,8 +48,7 @@ const COOLDOWN_MS_MIN: u64 = 100;
 const COOLDOWN_MS_MAX: u64 = 5_000;
 /// The maximum number of ended cooldowns removed in one step.
 const ENDED_COOLDOWNS_MAX: usize = 1_024;
-/// The recheck interval while an earlier primary is unreachable but not known to be down, or while a
-/// missing document is being looked for.
+/// The recheck interval while an earlier primary is unreachable but not known to be down.
 const DOUBT_MS: u64 = 500;
 /// How long write-backs wait while client load is high.
 const YIELD_MS: u64 = 50;
@@ -269,24 +268,6 @@ impl Write {
 }
 
 impl Writes {
-    /// Looks for the `missing` writes on all nodes, and schedules the key's write-back again.
-    pub(crate) fn search_before_write_back(
-        &mut self,
-        ctx: &mut StepContext,
-        cluster_view: &ClusterView,
-        read: &PreReadResult,
-        missing: DotSet,
-    ) {
-        self.shared.full_reads.search(ctx, cluster_view, &read.target, &read.state, missing);
-        self.write_backs.cooldowns.set(read.target.storage_key.clone(), ctx.now.after(DOUBT_MS));
-        self.write_backs.conflict_seen(ctx, cluster_view, &read.target, read.state.in_conflict_since());
-    }
-
-    /// Returns the writes of a key that such a search has found on no other node.
-    pub(crate) fn not_found(&self, target: &Target) -> DotSet {
-        self.shared.full_reads.not_found(target)
-    }
-
     /// Stores the resolver's result for the siblings that the owner's read found.
     pub(crate) fn store_resolution(
         &mut self,

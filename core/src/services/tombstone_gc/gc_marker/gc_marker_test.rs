@@ -22,6 +22,7 @@ fn version(millis: u64, value: Option<&'static str>) -> Version {
         expires_at: None::<Millis>,
         created: Millis(0),
         ancestry: None,
+        log: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::base::id::{ActorId, Dot, Millis};
-use crate::model::version::done::RETRY_WINDOW_MS;
+use crate::model::version::causal::done::RETRY_WINDOW_MS;
 use crate::model::version::{Content, Register, RequestMark, Siblings, Stamp, Version, codec};
 use crate::services::tombstone_gc::gc_marker::Filtered;
 
@@ -21,6 +21,7 @@ fn write(nth: u8, content: Content) -> (Dot, Version) {
         receipt: None,
         created: Default::default(),
         ancestry: None,
+        log: None,
     };
     (Dot { actor: ActorId(u64::MAX / 7 * u64::from(nth)), counter: 100_000_000 }, version)
 }

@@ -15,7 +15,7 @@ use super::{MarkerEntry, Unclosed};
 use crate::base::id::KeyspaceId;
 use crate::base::ring::Slot;
 use crate::base::wire::{Malformed, Reader, Writer, take_array, take_varint};
-use crate::model::version::done::RETRY_WINDOW_MS;
+use crate::model::version::causal::done::RETRY_WINDOW_MS;
 use crate::protocol::message::tombstone_gc::GcAction;
 use crate::services::tombstone_gc::gc_marker::GcMarker;
 use bytes::{BufMut, Bytes, BytesMut};

@@ -3,6 +3,7 @@
 //! ```text
 //!   `admit`  nothing to merge? ─▶ catch up ─▶ wait for the key's turn ─▶ a resend?
 //!   `stages` join the siblings ─▶ (patch, validate) ─▶ merge ─▶ log what was discarded
+//!   `record` append the edit to the logs of the versions that it replaces ─▶ trim
 //! ```
 //!
 //! The result is stored as an ordinary put, as if by a client that had read the state from which it was made. A
@@ -11,17 +12,19 @@
 
 mod admit;
 mod base;
+mod ids;
+mod record;
 mod stages;
-mod successor;
-mod waiting;
+
+pub(in crate::request_path::writes) use record::Logged;
 
 use super::{AppliedWrite, Change, FlowContext, Input, Read, Step, Write, plain};
-use crate::base::id::{Dot, Millis};
+use crate::base::id::Millis;
 use crate::base::mutant::mutant;
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, UpdateRun, WriteMerge};
-use crate::model::version::{DotSet, EditId, KeyState, Lineage, Parent, Shown, Siblings};
+use crate::model::version::{Context, DotSet, KeyState, Lineage, Parent, Shown};
 use crate::request_path::coverage::SessionWrites;
 use crate::request_path::writes::RETRY_AFTER_MS;
 use crate::runtime::plugin_calls::count_report;
@@ -34,8 +37,6 @@ pub(crate) struct Document {
     client_seen: DotSet,
     /// Whether all nodes have been read that could have the client's writes.
     has_searched: bool,
-    /// Whether the put has looked for the writes that the key's siblings wait for.
-    has_read_for_siblings: bool,
     /// Whether the patch has compared its session with the key.
     has_sought_session: bool,
     /// The session of a patch, while this node may lack writes of it that another has.
@@ -59,6 +60,8 @@ enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Call {
     Join,
+    /// A join of the first edits, which shortens later ones.
+    Snapshot,
     Patch,
     Validate,
     Merge,
@@ -69,7 +72,6 @@ impl Document {
         Document {
             client_seen: write.seen(),
             has_searched: false,
-            has_read_for_siblings: false,
             has_sought_session: false,
             awaited_session: None,
             stage: Stage::Admitting { has_read: write.condition.is_some() || write.checked.is_some() },
@@ -77,9 +79,6 @@ impl Document {
     }
 
     pub(super) fn step(&mut self, cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
-        if let Input::Start = input {
-            cx.write.edit = edit_id(cx);
-        }
         if let Input::Read(read) = input {
             self.has_searched = read.quorum.is_ok() && cx.silent_nodes(read).is_empty();
             self.awaited_session.take_if(|_| read.quorum.is_ok() && read.caught_up.is_ok());
@@ -102,6 +101,7 @@ impl Document {
             }
             (Stage::Logging(work), Input::Logged(Some(id))) => Ok(self.logged(cx, work, id)),
             (Stage::Logging(work), Input::Logged(None)) => self.not_logged(cx, *work),
+            (Stage::Ready, Input::Loaded(_)) => Ok(Step::Commit),
             // Before and after its merge, this is a plain write.
             (stage, input) => {
                 self.stage = stage;
@@ -203,7 +203,7 @@ impl Document {
         else {
             unreachable!("only a client's put is merged");
         };
-        let AppliedWrite { issued, seen, parent, requires, siblings, .. } = applied_write;
+        let AppliedWrite { issued, seen, parent, requires, .. } = applied_write;
         if write.earlier.is_some() {
             ctx.counters.merge_duplicates += 1;
             write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
@@ -219,50 +219,26 @@ impl Document {
             _ => Shown::of(Some(value)),
         };
         shared.shown_values.insert(ctx.config, sent, value);
-        // A lineage that was too long has become a new era, which could never be joined with the siblings. The editor
-        // continues as after a merge instead, and this version stays until the join.
-        let is_cut_off =
-            *siblings > 1 && parent.as_ref().is_some_and(|parent| parent.lineage.dots.is_empty());
-        if (stored != Some(sent) || is_cut_off) && !mutant!(ctx, ReplyCoversMerge) {
-            let mut lineage = Lineage::after_merge(issued.dot, attempt.fingerprint);
-            if let KeyState::Causal(stored) = state {
-                lineage.dots = self.writes_before_merge(write, stored, issued.dot);
-            }
+        let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
+        let known = siblings.seen_or_inherited();
+        let mut missing = write.context.as_ref().map(Context::edits).unwrap_or_default().minus(&known);
+        if self.has_searched && siblings.has_edit_log() {
+            // No node has these writes, so the client's next put need not look for them again.
+            (*seen, self.client_seen) = (seen.minus(&missing), self.client_seen.minus(&missing));
+            missing = DotSet::new();
+        }
+        // An editor must go on naming a merge that this node lacks.
+        let names_merge = siblings.has_edit_log() && !missing.within(seen);
+        if (stored != Some(sent) || names_merge) && !mutant!(ctx, ReplyCoversMerge) {
             *seen = std::mem::take(&mut self.client_seen);
-            let base = write.context.as_ref().and_then(|context| context.parent.as_deref());
-            *parent = Some(Box::new(Parent::following(base, lineage, sent)));
+            let dots = missing.minus(seen);
+            let lineage = Lineage { dots, ..Lineage::after_merge(issued.dot, attempt.fingerprint) };
+            *parent = Some(Box::new(Parent { lineage: lineage.with_few_dots(), shown: sent }));
             *requires = Some(issued.dot);
         } else if let Some(parent) = parent {
             parent.shown = sent;
         }
     }
-
-    /// Returns the writes that an editor's lineage lists after this `merge`, as far as they fit.
-    fn writes_before_merge(&self, write: &Write, stored: &Siblings, merge: Dot) -> DotSet {
-        // The merged version lacks the requests of these writes, so the next put may only hide them.
-        let awaited = stored.awaited().intersection(&self.client_seen);
-        // The writes of its base tell a node that lacks the merged version what the editor has seen.
-        let mut all = awaited.clone();
-        if let Some(base) = write.context.as_ref().and_then(|context| context.parent.as_ref()) {
-            for (dot, version) in stored.iter().filter(|(_, version)| version.lists_requests()) {
-                let writes = Lineage::of_version(*dot, version).dots;
-                if writes.contains(merge) {
-                    all.join(&base.lineage.dots.intersection(&writes));
-                }
-            }
-        }
-        let choices = [all, awaited].map(|dots| Lineage { era: None, dots });
-        choices.into_iter().find(|lineage| !lineage.is_long()).unwrap_or_default().dots
-    }
-}
-
-/// Returns the put's edit id. A patch has none if it cannot be resent, because its client gave no request id.
-fn edit_id(cx: &FlowContext) -> Option<EditId> {
-    let attempt = cx.write.attempt?;
-    if cx.write.is_patch() || cx.write.merge_options().update.is_some() {
-        return (!attempt.id.is_assigned()).then(|| EditId::of_request(attempt.id, attempt.identity));
-    }
-    Some(EditId::of_put(cx.write.parent(), attempt.fingerprint))
 }
 
 /// A step takes at most half of the remaining time, so that the put can still be stored afterwards.

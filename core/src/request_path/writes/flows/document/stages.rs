@@ -6,7 +6,9 @@ use crate::cluster::conflict::{Answer, Conflict, LogEntry, SUBMITTED};
 use crate::cluster::view;
 use crate::model::plugin::{Base, CurrentValue, MergeReport, PluginAnswer, PluginCall};
 use crate::model::request::{Operation, Problem, SiblingView, VALUE_BYTES_MAX, WriteMerge};
-use crate::model::version::{Context, KeyState, Lineage, Parent, Shown, Stamp};
+use crate::model::three_way::of_replay;
+use crate::model::version::edit_log::EditLog;
+use crate::model::version::{Context, DotSet, KeyState, Lineage, Parent, Shown, Stamp};
 use crate::request_path::cluster_view::ClusterView;
 use crate::runtime::plugin_calls::{key_info, plugin_failed, reason};
 use crate::runtime::step::StepContext;
@@ -18,7 +20,17 @@ pub(super) struct Work {
     state: KeyState,
     wall: Millis,
     /// Whether `state` lacks edits that the client has.
-    is_behind: bool,
+    pub(super) is_behind: bool,
+    /// Whether a patch can be tested against `state`.
+    pub(super) is_current: bool,
+    /// Whether the put must become a sibling, because only the writes that are missing can tell what it changes.
+    pub(super) must_wait: bool,
+    /// Whether the put is so old that the document would not recognize an earlier copy of it.
+    pub(super) may_be_resent: bool,
+    /// Whether its version gets an edit log.
+    pub(super) has_log: bool,
+    /// The tips of the edits whose join is being computed as a snapshot.
+    snapshot_tips: DotSet,
     /// Whether the client has seen all live versions.
     pub(super) has_seen_all: bool,
     /// The inputs of the next or current join or merge.
@@ -50,14 +62,19 @@ impl Next {
 }
 
 impl Work {
-    pub(super) fn new(write: &Write, state: &KeyState, wall: Millis, is_behind: bool) -> Work {
+    pub(super) fn new(write: &Write, state: &KeyState, wall: Millis) -> Work {
         let (live, seen, target) = (state.live_at(wall), write.seen(), &write.target);
         let conflict = Conflict::of(&target.entry, target.key.clone(), &live);
         let versions = view::of_siblings(target, &live).siblings;
         Work {
             state: state.clone(),
             wall,
-            is_behind,
+            is_behind: false,
+            is_current: true,
+            must_wait: false,
+            may_be_resent: false,
+            has_log: false,
+            snapshot_tips: DotSet::new(),
             has_seen_all: versions.iter().flat_map(|version| &version.dots).all(|dot| seen.contains(*dot)),
             current: versions.into_iter().find(|version| version.content.is_some()),
             conflict,
@@ -94,6 +111,9 @@ impl Merger<'_> {
     /// Joins the key's versions, if it has several.
     pub(super) fn join(&mut self) -> Result<Next, Problem> {
         let Some(conflict) = &self.work.conflict else { return self.edit() };
+        if self.work.must_wait && !self.write.is_patch() && self.write.base() != Base::Lost {
+            return Ok(Next::Sibling);
+        }
         let saw_siblings = self.write.parent().is_some_and(|parent| parent.shown == Shown::Unknown);
         if self.work.has_seen_all && saw_siblings && !self.write.is_patch() {
             // The client has resolved the conflict itself.
@@ -130,8 +150,22 @@ impl Merger<'_> {
             self.work.needs_log =
                 has_seen_delete && edits.any(|edit| edit.dots.iter().any(|dot| seen.contains(*dot)));
         }
+        let snapshot = if report.is_some() { self.snapshot_call() } else { None };
         self.log_if_lossy(answer, report);
-        self.edit()
+        snapshot.map_or_else(|| self.edit(), |call| Ok(Next::call(Call::Snapshot, call)))
+    }
+
+    /// Returns the call that joins the first edits of the key's versions, if later joins should start from that.
+    fn snapshot_call(&mut self) -> Option<PluginCall> {
+        let KeyState::Causal(live) = &*self.work.state.live_at(self.work.wall) else { return None };
+        let (tips, replay) = EditLog::of(live.with_edits()).snapshot_due(self.work.value()?.len())?;
+        let siblings = self.work.conflict.as_ref()?.siblings();
+        self.work.snapshot_tips = tips;
+        Some(PluginCall::Resolve {
+            key: key_info(&self.write.target),
+            siblings,
+            bases: vec![of_replay(replay, None)],
+        })
     }
 
     fn log_if_lossy(&mut self, answer: Answer, report: Option<MergeReport>) {
@@ -151,7 +185,7 @@ impl Merger<'_> {
         if patch.is_some() && self.write.parent().is_none() {
             // A fallback replica may know nothing of the document, and would create a second one.
             let is_primary = self.write.primaries.contains(&self.cluster_view.config.node);
-            if self.work.is_behind || !is_primary {
+            if !self.work.is_current || !is_primary {
                 return Err(Problem::Stale { missing: Vec::new() });
             }
             self.work.needs_log = true;
@@ -167,10 +201,10 @@ impl Merger<'_> {
             return self.merge();
         };
         let key = key_info(&self.write.target);
-        let current = if self.work.is_behind {
-            CurrentValue::Unknown
-        } else {
+        let current = if self.work.is_current {
             CurrentValue::Known(self.work.value().cloned())
+        } else {
+            CurrentValue::Unknown
         };
         Ok(Next::call(
             Call::Patch,
@@ -206,18 +240,25 @@ impl Merger<'_> {
         if !self.work.needs_log {
             self.work.unmerged = Some(self.write.change.clone());
         }
+        let base = self.write.base();
         if self.work.has_seen_all {
-            if !self.work.is_behind && self.write.parent().is_some_and(|it| it.shown == self.work.shown()) {
+            let has_current = self.write.parent().is_some_and(|it| it.shown == self.work.shown());
+            if has_current && !self.work.must_wait && !self.work.is_behind {
                 // The put also follows the versions that its client was not shown: deletes and redundant ones.
                 self.descend_from_current();
+                return Ok(Next::Log);
             }
-            return Ok(Next::Log);
+            // Unless the put can be merged, it replaces all that its client has seen.
+            let can_merge =
+                self.work.has_log && matches!(base, Base::Value { .. }) && self.work.current.is_some();
+            if self.work.must_wait || !can_merge {
+                return Ok(Next::Log);
+            }
         }
-        let base = self.write.base();
         let Change::Put { value, content_type, expires_at, .. } = self.write.change.clone() else {
             return Ok(Next::Sibling);
         };
-        if self.work.is_behind || base == Base::Lost {
+        if self.work.must_wait || base == Base::Lost {
             return Ok(Next::Sibling);
         }
         let Some(current) = self.work.current.clone() else {
@@ -226,7 +267,10 @@ impl Merger<'_> {
             return Ok(Next::Sibling);
         };
         let stored = current.content.clone().unwrap_or_default();
-        if matches!(&base, Base::Value { value, .. } if *value == stored) {
+        if matches!(&base, Base::Value { value, .. } if *value == stored) && !self.work.may_be_resent {
+            if self.work.is_behind {
+                self.log_as_sent();
+            }
             self.descend_from_current();
             return Ok(Next::Log);
         }
@@ -257,11 +301,17 @@ impl Merger<'_> {
         &mut self,
         merged: Bytes,
         named_type: Option<Bytes>,
-        report: MergeReport,
+        mut report: MergeReport,
     ) -> Result<Next, Problem> {
         // Equal updates have different edit ids, so only a report can rule out that this one repeats another.
         let may_coincide = report.is_unknown && self.write.merge_options().update.is_some();
         self.check_overlap(may_coincide || !report.discarded.is_empty() || !report.coincided.is_empty())?;
+        report.is_unknown |=
+            self.work.may_be_resent && !self.write.repeats_base() && report.discarded.is_empty();
+        // What the other edit has done alike may yet turn out to be an abandoned attempt.
+        if self.work.is_behind || !report.coincided.is_empty() {
+            self.log_as_sent();
+        }
         let (Change::Put { value, content_type, expires_at, .. }, Some(current)) =
             (&mut self.write.change, &self.work.current)
         else {
@@ -278,15 +328,21 @@ impl Merger<'_> {
         Ok(Next::Log)
     }
 
+    /// Has the log record the client's own change, instead of what the put changes in the current value.
+    fn log_as_sent(&mut self) {
+        if let Change::Put { value, .. } = &self.write.change {
+            self.write.logged.get_or_insert_default().as_sent =
+                Some((self.write.base().into(), value.clone()));
+        }
+    }
+
     /// Continues as if the client had read the current value.
     fn descend_from_current(&mut self) {
         let mut context = Context::of_state(&self.work.state, self.work.wall, Some(self.work.shown()));
         // A key that was never written, or has been collected, has no history.
-        let parent =
-            context.parent.get_or_insert_with(|| Box::new(Parent::new(Lineage::default(), Shown::Nothing)));
-        if let Some(of_client) = self.write.parent() {
-            parent.add_eras_of(of_client);
-        }
+        context
+            .parent
+            .get_or_insert_with(|| Box::new(Parent { lineage: Lineage::default(), shown: Shown::Nothing }));
         // The state lacks the dots of retired actors, which the client may still have seen.
         context.seen.join(&self.write.seen());
         self.write.merged_context = Some(context);
@@ -320,6 +376,15 @@ impl Merger<'_> {
             }
             (Call::Patch, PluginAnswer::Unresolved(_)) => Err(Problem::Stale { missing: Vec::new() }),
             (Call::Patch, _) => Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS }),
+            (Call::Snapshot, answer) => {
+                if let PluginAnswer::Keep { value, .. } = answer
+                    && value.len() <= VALUE_BYTES_MAX
+                {
+                    let tips = std::mem::take(&mut self.work.snapshot_tips);
+                    self.write.logged.get_or_insert_default().snapshot = Some((tips, value));
+                }
+                self.edit()
+            }
             (Call::Validate, answer) => {
                 self.write.accept_validation(ctx, answer)?;
                 self.merge()
