@@ -25,7 +25,7 @@ fn expect_healed(cluster: &mut Cluster) {
     expect_value(cluster, "latest once", "attempt");
     expect_value(cluster, "texts once", "one\ntwo\n");
     expect_value(cluster, "documents once", r#"{"items":["tea"],"a":1}"#);
-    expect_value(cluster, "documents waiting", r#"{"items":["milk","rye"],"a":1,"c":1}"#);
+    expect_value(cluster, "documents waiting", r#"{"items":["milk","rye"],"c":1,"a":1}"#);
     cluster.expect_query("counters once", "11");
     cluster.expect_query("sets once", r#"["tea"]"#);
     for keyspace in ["plain", "latest", "documents", "counters", "sets"] {

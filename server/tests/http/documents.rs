@@ -130,9 +130,8 @@ async fn patch_needs_both_rights() {
 #[ignore = "long: compiles plugins on new nodes"]
 async fn missing_base_is_asked_for() {
     let (mut cluster, http, created) = with_document().await;
-    // The value of a checked write stays pinned for a minute after a merged one.
-    let created = put_title(&http, "a", &created, "draft").await.is(200);
-    for count in 1..=40 {
+    // A log keeps about 48 values before it is trimmed.
+    for count in 1..=120 {
         set(&http, json!({ "count": count })).await;
     }
     // This empties the node's cache of values.
@@ -149,7 +148,7 @@ async fn missing_base_is_asked_for() {
     }
     http.send("PUT", &path, &headers, form(&[base, value])).await.is(200);
     assert_eq!(stored(&http).await["title"], "late");
-    assert_eq!(stored(&http).await["count"], 40);
+    assert_eq!(stored(&http).await["count"], 120);
 }
 
 #[tokio::test]

@@ -118,7 +118,7 @@ impl Context {
             KeyState::Lattice(fragments) => fragments.seen_marks(&seen, None, now),
             _ => SeenMarks::default(),
         };
-        let requests = state.seen_requests(parent.as_deref());
+        let requests = state.seen_requests(parent.as_deref(), &seen);
         Context {
             created: state.created(now),
             parent,

@@ -79,13 +79,12 @@ fn attempt_stays_hidden_after_resolutions() {
 }
 
 #[test]
-fn delete_waits_for_the_retry_that_it_has_seen() {
+fn delete_covers_the_attempt_of_a_retry_that_it_has_seen() {
     check(merge_at_write(), GONE, |scene, order @ [a, b, c]| {
         abandon_attempt(scene, order, None);
         resolve(scene, a, b);
         let reader = scene.read(a);
-        scene.refuse_delete(c, reader.clone());
-        scene.delete_as(a, reader);
+        scene.delete_as(c, reader);
     });
 }
 
@@ -250,6 +249,17 @@ fn resolution_of_a_carried_edit_stays_a_sibling() {
     let resolution = scene.put("ada=1 ben=1", Basis::Context(siblings.context), None, None);
     scene.send(2, &resolution);
     assert_eq!(scene.heal(), "tea=1 | ada=1 ben=1");
+}
+
+#[test]
+fn successor_covers_the_attempt_of_a_deleted_retry() {
+    check(merge_at_write(), "id=2", |scene, order @ [_, b, c]| {
+        abandon_attempt(scene, order, None);
+        scene.delete(b);
+        let mut ada = scene.read(b);
+        scene.save(c, &mut ada, "id=2");
+        assert_eq!(scene.read(c).document, "id=2");
+    });
 }
 
 #[test]

@@ -213,11 +213,11 @@ fn delete_hides_retries_during_the_partition() {
 
 #[test]
 fn delete_of_first_attempts_outlasts_their_retries() {
-    check(merge_at_write(), GONE, |scene, nodes @ [a, b, c]| {
+    check(merge_at_write(), GONE, |scene, nodes @ [a, b, _]| {
         retry_elsewhere(scene, nodes, &["tea=1", "milk=1"]);
         let ada = scene.read(a);
-        scene.refuse_delete(b, ada.clone());
-        scene.delete_beside([c, b], ada);
+        scene.delete_as(b, ada);
+        assert_eq!(scene.read(b).document, GONE);
     });
 }
 

@@ -380,20 +380,20 @@ fn original_is_not_replayed_after_its_write_back() {
 
 #[test]
 fn creation_beside_a_delete_is_joined() {
-    check(merge_at_write(), "ben=2 n=30", |scene, [a, b, _]| {
+    check(merge_at_write(), "ben=2 n=30", |scene, [a, b, c]| {
         scene.set_links(false);
         scene.count(a, "n", 9);
         let ada = scene.read(a);
         scene.count(a, "n", 30);
         scene.update(b, "ben=1");
-        let delete = Operation::Delete { basis: Basis::Context(ada.context), request_id: scene.request_id() };
-        scene.send(b, &delete);
+        scene.refuse_delete(b, ada.clone());
+        scene.delete_beside([c, b], ada);
         scene.update(b, "ben=2");
     });
 }
 
 #[test]
-fn editors_delete_is_refused_beside_an_attempt() {
+fn editors_delete_hides_an_attempt_without_its_merge() {
     check(merge_at_write(), "ada=1 ben=1 cy=1 id=1", |scene, [a, b, _]| {
         scene.split_at("id=1");
         let patch = scene.patch("cy=1");
@@ -402,7 +402,8 @@ fn editors_delete_is_refused_beside_an_attempt() {
         let mut ada = scene.read(b);
         scene.update(b, "ben=1");
         scene.save(b, &mut ada, "ada=1");
-        scene.refuse_delete(a, ada);
+        scene.delete_as(a, ada);
+        assert_eq!(scene.read(a).document, GONE);
     });
 }
 

@@ -2,10 +2,11 @@
 //!
 //! A client can read a first attempt from a node that is cut off, and then write on the side that has the retry. Only
 //! the context can tell that side that the two belong to one request. The new version keeps the requests that its
-//! coordinator does not know, and thus hides their other attempts (see `redundant`).
+//! coordinator does not know, and thus hides their other attempts (see `redundant`). The context of a document with an edit
+//! log names the ids of its newest edits instead.
 
 use crate::base::id::Dot;
-use crate::model::version::{DotSet, FIRST_ATTEMPTS, KeyState, Parent, RequestMark, Span};
+use crate::model::version::{DotSet, EditId, FIRST_ATTEMPTS, KeyState, Parent, RequestMark, Span};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// How many of the newest writes a context names. Each takes 19 bytes of the token.
@@ -24,7 +25,15 @@ fn hash(mark: RequestMark) -> u64 {
     COUNTERS_AFTER + 1 + (xxh3_64(&mark.request().0) >> 2)
 }
 
+fn hash_of_edit(id: EditId) -> u64 {
+    COUNTERS_AFTER + 1 + (id.number() >> (u64::BITS + 2)) as u64
+}
+
 impl SeenRequests {
+    pub(in crate::model::version) fn contains_edit(&self, id: EditId) -> bool {
+        self.0.contains(&hash_of_edit(id))
+    }
+
     /// Adds hashes, as far as there is room.
     pub(in crate::model::version) fn add_all(&mut self, hashes: impl IntoIterator<Item = u64>) {
         for hash in hashes {
@@ -78,13 +87,14 @@ impl SeenRequests {
 }
 
 impl KeyState {
-    /// Returns the requests for the context of a client that has this parent. The versions take turns to add their
+    /// Returns the requests for the context of a client that has this parent, and has `seen` these dots. The versions take turns to add their
     /// newest write.
-    pub(crate) fn seen_requests(&self, parent: Option<&Parent>) -> SeenRequests {
+    pub(crate) fn seen_requests(&self, parent: Option<&Parent>, seen: &DotSet) -> SeenRequests {
         let (KeyState::Causal(siblings), Some(Parent { lineage, .. })) = (self, parent) else {
             return SeenRequests::default();
         };
-        let mut by_age = Vec::new();
+        let mut by_age =
+            Vec::from_iter(siblings.newest_edits(seen, NEWEST_MAX).map(|(age, id)| (age, hash_of_edit(id))));
         for (_, version) in siblings.iter() {
             let seen = version.requests().filter(|write| lineage.dots.contains(write.dot));
             by_age.extend(seen.take(NEWEST_MAX).map(|write| hash(write.mark)).enumerate());

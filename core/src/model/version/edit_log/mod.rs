@@ -13,6 +13,7 @@ mod codec;
 mod hidden;
 mod history;
 mod ids;
+mod named;
 mod order;
 mod replay;
 mod trim;

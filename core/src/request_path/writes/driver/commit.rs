@@ -127,7 +127,7 @@ impl Writes {
         );
         let flow_context = &mut FlowContext { ctx, cluster_view, shared: &mut self.shared, op, write };
         preparing.flow.prepare_reply(flow_context, state, &mut applied_write);
-        applied_write.requests = state.seen_requests(applied_write.parent.as_deref());
+        applied_write.requests = state.seen_requests(applied_write.parent.as_deref(), &applied_write.seen);
         if write.checked.is_some() {
             preparing.wait_for(ctx, op, Pending::Round, None);
             return write.await_choice(applied_write);

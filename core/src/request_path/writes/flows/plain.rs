@@ -50,6 +50,7 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
             Err(Problem::Stale { missing: Vec::new() })
         }
         Input::Loaded(state) => {
+            cx.write.cover_deleted_attempts(state);
             Ok(cx.write.find_in_log(state, cx.wall())?.map_or(Step::Commit, Step::Resend))
         }
         Input::Repeated(_, issued) => Ok(Step::Resend(issued)),
@@ -130,7 +131,7 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     };
     let before = is_delete_of_document(write, &issuer.cluster_view()).then(|| siblings.clone());
     siblings.write(replaced.as_ref().unwrap_or(&seen), issued.dot, issued.previous, version);
-    if let Some(before) = before.filter(|_| outlasts_delete(siblings, write, wall)) {
+    if let Some(before) = before.filter(|before| outlasts_delete(before, siblings, write, wall)) {
         *siblings = before.clone();
         return Err(write.changed(&issuer.cluster_view(), &KeyState::Causal(before), wall));
     }
@@ -161,11 +162,13 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
 
 /// Returns whether a delete has left a value that may build on what its client saw. A document cannot be taken apart,
 /// so one unseen edit keeps all of it.
-fn outlasts_delete(after: &Siblings, write: &Write, wall: Millis) -> bool {
-    let seen = write.context.as_ref().map(Context::required).unwrap_or_default();
+fn outlasts_delete(before: &Siblings, after: &Siblings, write: &Write, wall: Millis) -> bool {
+    let seen = write.context.as_ref().map(Context::edits).unwrap_or_default();
     after.visible().filter(|(_, version)| !version.is_gone(wall)).any(|entry @ (dot, version)| {
         if version.log.is_some() {
-            return !EditLog::of([entry].into_iter()).is_independent_of(&seen);
+            // Even a new document may be another attempt of a write that has not arrived.
+            return !seen.within(&before.seen_or_inherited())
+                || !EditLog::of([entry].into_iter()).is_independent_of(&seen);
         }
         let lineage = Lineage::of_version(*dot, version);
         lineage.era.is_some() || !lineage.dots.intersection(&seen).is_empty()
