@@ -50,7 +50,7 @@ impl Context {
     }
 
     /// Restores a context that was saved with [`Context::as_bytes`]. The cluster rejects bytes that it did
-    /// not issue, with [`crate::Error::InvalidContext`].
+    /// not issue, with [`crate::Error::InvalidContext`], unless [a base](Context::with_base) stands in for them.
     pub fn from_bytes(bytes: impl Into<Bytes>) -> Context {
         Context { token: bytes.into(), details: None }
     }
@@ -67,6 +67,9 @@ impl Context {
     }
 
     /// Restores a saved [`Context::base`]. Puts and patches with the returned context supply it to the node.
+    ///
+    /// In a keyspace that merges at write, [`crate::Keyspace::put`] then succeeds even if the context is no longer
+    /// valid, as after a restore. If you have only the base, use `Context::default().with_base(base)`.
     #[must_use]
     pub fn with_base(self, base: impl Into<Bytes>) -> Context {
         Context::new(self.token, Details { base: Some(base.into()), ..Details::default() })

@@ -20,7 +20,7 @@ const maxPutBytes = 2<<20 - 1<<10
 type Written = pb.WriteReply
 
 // Basis says which versions a put or delete replaces. [Entry] supplies it by itself. The zero Basis is for
-// lattice keyspaces, where a put is merged into the state.
+// lattice keyspaces, where a put is merged into the state, and for [Basis.WithBase].
 type Basis struct {
 	context, unchangedSince []byte
 	replacesNone            bool // an empty context, which makes a put blind but must not make a delete so
@@ -53,6 +53,9 @@ func IfAbsent() Basis { return Basis{absent: true} }
 // WithBase adds the value that was read together with the context, so that a three-way plugin has the common
 // ancestor even if the read is long ago. Use it with a context and an [Entry.Base] that you have stored.
 // With the context of a put whose result has AcceptsBase, the base is the value of that put.
+//
+// In a keyspace that merges at write, a put with a base is merged even if its context is empty or no longer valid, as
+// after a restore. If you have only the base, use Basis{}.WithBase(base).
 func (b Basis) WithBase(value []byte) Basis {
 	b.base = value
 	return b
@@ -102,6 +105,10 @@ func (k *Keyspace) newWrite(key string, value []byte, basis Basis) *write {
 }
 
 func (k *Keyspace) newPut(key string, value []byte, basis Basis) *write {
+	if basis.replacesNone && basis.base != nil {
+		// The base stands in for the context, so the put is not blind, and no node would ask for the base.
+		basis.replacesNone, basis.baseOnDemand = false, false
+	}
 	w := k.newWrite(key, value, basis)
 	put := &pb.PutRequest{
 		Keyspace: k.name, Key: []byte(key), Value: value, RequestId: w.id, Write: k.quorum(k.write),

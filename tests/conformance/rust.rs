@@ -138,6 +138,10 @@ impl RustDriver {
             ("delete", "entry") => written(&entry.unwrap().delete().await?),
             ("delete", _) => written(&keys.delete_if_unchanged(key, entry.unwrap().context()).await?),
             ("put", "saved") => written(&keys.put(key, value, &saved_context(entry.unwrap())).await?),
+            ("put", "base" | "empty_context") => {
+                let base = entry.unwrap().context().base().unwrap().clone();
+                written(&keys.put(key, value, &Context::default().with_base(base)).await?)
+            }
             ("patch" | "merge_patch", mode) => {
                 let text = command["json"].to_string();
                 let mut patch = if op == "patch" { Patch::json(text) } else { Patch::merge(text) };

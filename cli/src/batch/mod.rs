@@ -40,9 +40,9 @@ const LINE_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
   {"op":"apply","key":"cart","value":{"add":"milk"}}
 Use key_hex, sort_hex and value_hex for bytes that are not text. A value that
 is not a string is sent as the JSON that you wrote. A put or del needs the
-"context" of an earlier outcome, or "blind":true, which is like --blind. With a
-context, "base" or "base_hex" may hold the value that was read, for a three-way
-merge.
+"context" of an earlier outcome, or "blind":true, which is like --blind. In a
+put, "base" or "base_hex" may hold the value that was read, for a three-way
+merge. If the keyspace merges at write, such a put needs no valid context.
 
 Lines for the same key take effect in order, except that consecutive applies
 are sent together. A line that fails does not stop the others: its outcome has

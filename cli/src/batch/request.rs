@@ -67,10 +67,10 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
         return Err(invalid("blind", "only a `put` or `del` without a context can be blind"));
     }
     if line.base.is_some() || line.base_hex.is_some() {
-        let Some(given) = context.filter(|_| op == Op::Put) else {
-            return Err(invalid("base", "only a `put` with a context takes one"));
-        };
-        context = Some(given.with_base(decode("base", (line.base, line.base_hex))?));
+        if op != Op::Put || line.blind {
+            return Err(invalid("base", "only a `put` that is not blind takes one"));
+        }
+        context = Some(context.unwrap_or_default().with_base(decode("base", (line.base, line.base_hex))?));
     }
     let value = match line.value {
         None => None,
@@ -83,8 +83,8 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
     }
     let value = || decode("value", (value, line.value_hex));
     let key = whole.clone();
-    // A get of a key that was never written returns an empty context.
-    let call = match (op, context.clone().filter(|context| !context.is_empty())) {
+    // A get of a key that was never written returns an empty context. A base stands in for a context.
+    let call = match (op, context.clone().filter(|context| !context.is_empty() || context.base().is_some())) {
         (Op::Get, None) => Call::Get,
         (Op::Get, Some(context)) => Call::GetAfter(context),
         (Op::Put, Some(context)) => Call::Write(Write::Put { key, value: value()?, context }),
@@ -138,6 +138,8 @@ mod tests {
             (r#"{"op":"put","key":"a","value":"b","blind":true}"#, "PutBlind"),
             (r#"{"op":"del","key":"a","blind":true}"#, "DeleteBlind"),
             (r#"{"op":"put","key":"a","value":"b","context":""}"#, "PutBlind"),
+            (r#"{"op":"put","key":"a","value":"b","base":"c"}"#, "Put {"),
+            (r#"{"op":"put","key":"a","value":"b","context":"","base":"c"}"#, "Put {"),
             (r#"{"op":"put","key_hex":"ff","value_hex":"00","context":"01"}"#, "Put {"),
             (r#"{"op":"del","key":"a","sort":"b","context":"01"}"#, "Delete {"),
             (r#"{"op":"del","key":"a","sort_hex":"ff","context":""}"#, "Delete {"),
@@ -151,7 +153,8 @@ mod tests {
             "",
             r#"["get","a",null,null,null,null,null,null]"#,
             r#"{"op":"get"}"#,
-            r#"{"op":"put","key":"a","value":"b","base":"c"}"#,
+            r#"{"op":"put","key":"a","value":"b","base":"c","blind":true}"#,
+            r#"{"op":"del","key":"a","context":"01","base":"c"}"#,
             r#"{"op":"del","key":"a"}"#,
             r#"{"op":"put","key":"a","value":"b","context":"01","blind":true}"#,
             r#"{"op":"apply","key":"a","value":"+1","blind":true}"#,

@@ -69,6 +69,16 @@ def test_options_reach_the_wire(db, node, done):
     assert node.requests["Get"][0].read.replicas == 2
 
 
+def test_a_put_with_a_base_is_never_blind(db, node, done):
+    keyspace = db.keyspace("k")
+    done(keyspace.put("a", bytes(1 << 20), context=b"", base=bytes(1 << 20)))
+    [put] = node.requests["Put"]
+    assert not put.blind and not put.HasField("base")
+    for option in ("blind", "if_absent", "if_unchanged"):
+        with pytest.raises(merganser.InvalidArgument):
+            done(keyspace.put("a", "new", base=b"old", **{option: True}))
+
+
 def test_a_base_is_sent_if_it_is_accepted_and_fits(db, node, done):
     def base_sent(reply, value="new"):
         node.replies["Get"] = [reply]

@@ -260,6 +260,10 @@ class Driver:
         )
 
     def basis(self, command: Json) -> Json:
+        if command["mode"] == "base":
+            return {"base": self.entry.base}
+        if command["mode"] == "empty_context":
+            return {"context": b"", "base": self.entry.base}
         if command["mode"] == "saved":
             return {"context": self.entry.context, "base": self.entry.base}
         return {"context": self.entry.context} if command["mode"] == "context" else {command["mode"]: True}

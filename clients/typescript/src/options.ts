@@ -176,8 +176,11 @@ export type DeleteBasis =
   | { blind: true };
 
 /** What a put is based on. With `ifAbsent`, it fails with `Changed` if the key has a value. */
-export type PutBasis = (DeleteBasis | { ifAbsent: true }) & {
-  /** The value that was read or put with the context, if that result had `acceptsBase`. `Entry.put` supplies it. */
+export type PutBasis = (DeleteBasis | { ifAbsent: true } | { base: Bytes }) & {
+  /**
+   * The value that was read or put with the context, if that result had `acceptsBase`. `Entry.put` supplies it. In a
+   * keyspace that merges at write, the put is then merged even if `context` is missing, empty or no longer valid.
+   */
   base?: Bytes;
   /** Only for lattice keyspaces; see `ApplyOptions.unlessRemoved`. */
   unlessRemoved?: boolean;

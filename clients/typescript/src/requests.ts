@@ -67,8 +67,8 @@ export function put(target: Target, value: Bytes, options: PutOptions & Basis): 
     value: toValue("the value", value),
     context: orEmpty("the context", context),
     ifUnchangedSince: orEmpty("the context", ifUnchangedSince),
-    // An empty context comes from a read that found nothing.
-    blind: options.blind === true || context?.length === 0,
+    // An empty context comes from a read that found nothing, unless there is a base, which then stands in for it.
+    blind: options.blind === true || (context?.length === 0 && base === undefined),
     ifAbsent: options.ifAbsent === true || ifUnchangedSince?.length === 0,
     base: base === undefined ? undefined : toValue("the base", base),
     write: quorum(options.write, options.strict),

@@ -45,7 +45,7 @@ interface Command {
   read?: string;
   write?: string;
   session?: boolean;
-  mode: "blind" | "if_absent" | "context" | "entry" | "saved" | "if_unchanged";
+  mode: "blind" | "if_absent" | "context" | "entry" | "saved" | "base" | "empty_context" | "if_unchanged";
   if_unchanged?: boolean;
   resolve?: boolean;
   request_id?: string;
@@ -117,6 +117,7 @@ function written({ siblings, merge, revision }: Written): object {
 }
 
 function basisOf({ mode }: Command): { context: Buffer; base?: Buffer } | { blind: true } {
+  if (mode === "empty_context") return { context: Buffer.alloc(0), base: kept(entry).base };
   if (mode === "saved") return { context: kept(entry).context, base: kept(entry).base };
   return mode === "context" ? { context: kept(entry).context } : { blind: true };
 }
@@ -249,6 +250,7 @@ async function onOneKey(keyspace: Keyspace, key: Key, command: Command): Promise
       const value = decode(command.value);
       if (mode === "entry") return kept(entry).put(value).then(written);
       if (mode === "if_unchanged") return kept(entry).putIfUnchanged(value).then(written);
+      if (mode === "base") return keyspace.put(key, value, { base: kept(kept(entry).base), ...options }).then(written);
       return keyspace
         .put(key, value, { ...(mode === "if_absent" ? { ifAbsent: true } : basis), ...options })
         .then(written);

@@ -134,6 +134,30 @@ pub(super) async fn resend_changes_nothing(cell: &mut Cell<'_>) -> Result<()> {
     Ok(())
 }
 
+/// A truncation invalidates contexts as a restore does, so each route needs a keyspace of its own.
+pub(super) async fn base_stands_in_for_context(cell: &mut Cell<'_>) -> Result<()> {
+    let (admin, name) = (cell.client.admin(), format!("truncated-{}", cell.driver.client));
+    admin.create_keyspace(&name, cell.policy.settings()).await?;
+    cell.key = cell.key.with(json!({"keyspace": name}));
+    cell.observer = cell.client.keyspace(&name);
+    cell.begin_with(json!({"theirs": 0})).await?;
+    admin.truncate_keyspace(&name).await?;
+    let mut expected = json!({"theirs": 1});
+    cell.stored().await?.put(expected.to_string()).await?;
+    // Only the last of these modes gives the kept entry a valid context.
+    for mode in ["saved", "base", "empty_context", "entry"] {
+        let mut edited = json!({"theirs": 0});
+        edited[mode] = json!(true);
+        expected[mode] = json!(true);
+        same!((mode, cell.save(edited, mode).await?["siblings"].as_u64()), (mode, Some(1)));
+        same!(cell.document().await?, expected);
+    }
+    cell.save(json!({"theirs": 0, "entry": false}), "entry").await?;
+    expected["entry"] = json!(false);
+    same!(cell.document().await?, expected);
+    Ok(())
+}
+
 /// The context of a merged put meets no condition, and a delete with it is refused.
 pub(super) async fn merged_value_is_unseen(cell: &mut Cell<'_>) -> Result<()> {
     cell.begin_with(json!({})).await?;

@@ -81,6 +81,7 @@ pub(crate) const TABLE: &[Row] = table! {
     documents::writer_far_behind => &[Resolver, MergeAtRead],
     documents::saves_without_reading => &[Resolver, MergeAtRead],
     documents::resend_changes_nothing => &[Resolver],
+    documents::base_stands_in_for_context => &[Resolver],
     documents::merged_value_is_unseen => &[Resolver],
     documents::patches => &[Resolver],
     documents::patch_of_a_read => &[Resolver],

@@ -36,7 +36,7 @@ const UNRESOLVED: i32 = 4;
 pub(super) struct Cli {
     pub(super) nodes: String,
     certificates: PathBuf,
-    /// Holds the files `context`, `saved`, `cursor` and `value`.
+    /// Holds the files `context`, `saved`, `batch`, `cursor` and `value`.
     directory: TempDir,
 }
 
@@ -92,6 +92,9 @@ impl Cli {
             "changes" => return self.changes(command).await,
             "set_change_feed" => return self.set_change_feed(command).await,
             "ensure_keyspace" => return self.ensure_keyspace(command).await,
+            "put" if matches!(text(&command["mode"]), "base" | "empty_context") => {
+                return self.put_with_base(command).await;
+            }
             "delete" => "del",
             "value" => "get",
             "merge_patch" => "patch",
@@ -147,6 +150,22 @@ impl Cli {
             _ => written(&printed),
         };
         Ok(json!({"ok": result}))
+    }
+
+    /// Puts through `batch`, with the base from the context file but without its context.
+    async fn put_with_base(&self, command: &Value) -> Result<Value> {
+        let saved = fs::read_to_string(self.directory.path().join("context"))?;
+        let base = saved.split(' ').nth(5).context("the context file has no base")?;
+        let mut line =
+            json!({"op": "put", "key": command["key"], "value": command["value"], "base_hex": base});
+        if command["mode"] == "empty_context" {
+            line["context"] = json!("");
+        }
+        fs::write(self.directory.path().join("batch"), format!("{line}\n"))?;
+        let mut program = self.program();
+        let output = program.args(["batch", text(&command["keyspace"]), "--file", "batch"]).output().await?;
+        let printed: Value = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
+        Ok(if printed["error"].is_string() { printed } else { json!({"ok": written(&printed)}) })
     }
 
     async fn ensure_keyspace(&self, command: &Value) -> Result<Value> {

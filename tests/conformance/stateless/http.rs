@@ -89,7 +89,8 @@ impl Http {
             "blind" => self.build(method, &format!("{path}?blind"), command)?,
             "if_absent" => request.header("If-None-Match", "*"),
             "if_unchanged" => request.header("If-Match", format!("\"{}\"", self.context)),
-            "" => request,
+            "" | "base" => request,
+            "empty_context" => request.header("Merganser-Context", ""),
             _ => request.header("Merganser-Context", &self.context),
         })
     }
@@ -103,8 +104,8 @@ impl Http {
             "merge_patch" => (Method::PATCH, "patch", "application/merge-patch+json", patch),
             _ => (Method::PUT, "value", "application/json", decode(&command["value"])),
         };
-        let base =
-            self.base.clone().filter(|_| ["entry", "saved", "refuse_overlap"].contains(&mode.as_str()));
+        let sends_base = ["saved", "base", "empty_context"].contains(&mode.as_str());
+        let base = self.base.clone().filter(|_| sends_base || mode == "entry" || mode == "refuse_overlap");
         if mode == "refuse_overlap" {
             command["refuse_overlap"] = true.into();
         }
@@ -114,7 +115,7 @@ impl Http {
             command["can_send_base"] = true.into();
         }
         let mut reply = json!({"problem": "base_needed"});
-        if base.is_none() || (self.merges_at_write && mode != "saved") {
+        if base.is_none() || (self.merges_at_write && !sends_base) {
             let response = self.write(method.clone(), &command)?.body(body.clone()).send().await?;
             reply = serde_json::from_slice(&response.bytes().await?)?;
         }

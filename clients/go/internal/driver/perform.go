@@ -225,6 +225,10 @@ func (d *driver) basis(mode string) merganser.Basis {
 		return merganser.Replacing(d.entry.Context)
 	case "saved":
 		return merganser.Replacing(d.entry.Context).WithBase(d.entry.Base())
+	case "empty_context":
+		return merganser.Replacing(nil).WithBase(d.entry.Base())
+	case "base":
+		return merganser.Basis{}.WithBase(d.entry.Base())
 	}
 	return bases[mode]
 }

@@ -85,6 +85,8 @@ class Keyspace(Handle[Mode]):
         - `context` replaces the versions that it covers. With `if_unchanged`, the put raises `Changed` if the
           key has others. `base` is the `Entry.base` of the read that returned the context, or the value
           of the put that returned it, if that reply has `accepts_base`.
+        - `base` is enough in a keyspace that merges at write. If `context` is missing, empty or no longer
+          valid, as after a restore, the change from `base` to `value` is merged into the current document.
         - `if_absent` raises `Changed` if the key has a value.
         - `blind` adds a sibling to the existing versions, or overwrites them in `lww` and atomic keyspaces.
 

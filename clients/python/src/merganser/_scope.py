@@ -143,8 +143,10 @@ class Scope:
     ) -> kv.PutRequest:
         if (context is not None) + if_absent + blind > 1:
             raise invalid("context", "give only one of `context`, `if_absent` and `blind`")
-        if context is None and (if_unchanged or base is not None):
-            raise invalid("context", "`if_unchanged` and `base` require it")
+        if context is None and if_unchanged:
+            raise invalid("context", "`if_unchanged` requires it")
+        if base is not None and (if_absent or blind):
+            raise invalid("base", "it cannot be combined with `if_absent` or `blind`")
         request = kv.PutRequest(
             keyspace=self.name,
             key=key[0],
@@ -160,13 +162,17 @@ class Scope:
                 request.if_unchanged_since = context
             else:
                 request.context = context
-            # Without the base, the node looks for it, so a put is never refused for the size of both.
-            if base is not None and request.ByteSize() + len(base) <= _REQUEST_BYTES_MAX:
-                request.base = to_bytes("base", base)
         elif if_absent or if_unchanged:  # An empty context means that the read found nothing.
             request.if_absent = True
-        elif blind or context is not None:
+        elif base is None and (blind or context is not None):
             request.blind = True
+        # The node can find the base of a valid context, so such a put is never refused for the size of both.
+        if (
+            base is not None
+            and not request.if_absent
+            and request.ByteSize() + len(base) <= _REQUEST_BYTES_MAX
+        ):
+            request.base = to_bytes("base", base)
         request.request_id = self._request_id(request_id)
         request.may_be_retry = request_id is not None
         return request
