@@ -74,8 +74,8 @@ pub(crate) const DRY_RUN_SLOTS: u32 = 2;
 
 /// Creates the engine that runs plugins of this size.
 pub(crate) fn engine(limits: &Limits, size: Size) -> Result<Engine, Error> {
-    // Law checks and dry runs have instances of their own.
-    let calls = limits.concurrent_calls.max(1) + 1 + DRY_RUN_SLOTS;
+    // Inline calls, law checks and dry runs have instances of their own.
+    let calls = limits.concurrent_calls.max(1) + 2 + DRY_RUN_SLOTS;
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(calls)
         // The pool must fit anything that admission accepts, so that every admitted plugin can be called.
@@ -189,6 +189,13 @@ impl Slots {
         counts.waiting -= 1;
         counts.free -= 1;
         Slot(self)
+    }
+
+    /// Takes a slot if one is free.
+    pub(crate) fn try_acquire(&self) -> Option<Slot<'_>> {
+        let mut counts = self.counts.lock().unwrap_or_else(|e| e.into_inner());
+        counts.free = counts.free.checked_sub(1)?;
+        Some(Slot(self))
     }
 }
 

@@ -52,7 +52,7 @@ pub use compile::{Cache, Compiler, Priority, admit, child_main};
 pub use engine::LARGE_MODULE_BYTES;
 pub use error::Error;
 pub use failed_inputs::FailedInput;
-pub use host::{DryRun, Host, Staged};
+pub use host::{DryRun, Host, INLINE_MEMORY_BYTES_MAX, Staged};
 pub use journal::LogEntry;
 pub use limits::{BUDGET_MAX, Limits};
 pub use plugin::{Description, Loaded, NotAHash, PluginHash, World};

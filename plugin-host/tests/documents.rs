@@ -184,7 +184,7 @@ fn a_brief_call_gives_up_without_a_failure() {
             key: KeyInfo { keyspace: "brief".into(), ..KeyInfo::default() },
             value: file(name),
         };
-        HOST.call_briefly(&plugin("automerge"), &call, 200_000_000).map(|(answer, _)| answer)
+        HOST.call_briefly(&plugin("automerge"), &call, 200_000_000).map(|(answer, ..)| answer)
     };
     assert_eq!(validate("typed-40000"), None);
     assert_eq!(validate("maps-64"), Some(Ok(Answer::Valid)));

@@ -1,9 +1,9 @@
 //! The [`Host`], which holds compiled plugins and runs each call in a fresh instance.
 //!
 //! It can be used from any thread. A [`Call`] returns an [`Answer`], or a [`Failure`] that delays a merge but
-//! never loses data. Calls are synchronous and may take seconds of CPU, so run them on a bounded thread pool
-//! and never on the node's event loop. No guest state outlives a call. Tracking failures ([`crate::Breaker`])
-//! and mapping keyspaces to plugins are up to the caller.
+//! never loses data. Calls are synchronous and may take seconds of CPU, so run them on a bounded thread pool.
+//! Only [`Host::call_inline`] suits an event loop. No guest state outlives a call. Tracking failures
+//! ([`crate::Breaker`]) and mapping keyspaces to plugins are up to the caller.
 
 mod loading;
 mod precompile;
@@ -39,6 +39,9 @@ use loading::Loading;
 pub(crate) use trial::Trial;
 pub use trial::{DryRun, Staged};
 
+/// The most memory of an inline call. Fuel does not pay for setting up and clearing it.
+pub const INLINE_MEMORY_BYTES_MAX: u64 = 512 << 10;
+
 /// Runs plugins. `Send` and `Sync`; share it in an `Arc`.
 pub struct Host {
     limits: Limits,
@@ -49,6 +52,8 @@ pub struct Host {
     large_linker: Linker<Guest>,
     _watchdog: Watchdog,
     slots: Slots,
+    /// The one slot of all inline calls.
+    inline_slot: Slots,
     /// The one slot of all law checks.
     trial_slot: Slots,
     /// The slots of all dry runs.
@@ -86,6 +91,8 @@ enum Purpose<'a> {
     Key(&'a Call, &'a Journal),
     /// The same with less fuel than the call is entitled to. Running out of it is no failure of the plugin.
     Brief(&'a Call, &'a Journal, u64),
+    /// A call with this little fuel, little memory and no log, which leaves no trace if it fails.
+    Inline(u64),
     /// A description or a generated value.
     Other,
     /// A call of a law check, with the check's deadline.
@@ -108,6 +115,7 @@ impl Host {
             large_linker: load::linker(&large)?,
             _watchdog: Watchdog::start([&engine, &large], limits.cpu_time)?,
             slots: Slots::new(limits.concurrent_calls),
+            inline_slot: Slots::new(1),
             trial_slot: Slots::new(1),
             dry_run_slots: Slots::new(engine::DRY_RUN_SLOTS),
             failed_inputs: FailedInputs::default(),
@@ -348,22 +356,39 @@ impl Host {
         }
     }
 
-    /// Like [`Host::call`] with at most this much fuel. Returns `None` if the call needs more and is entitled to
+    /// Like [`Host::call_with_report`] with at most this much fuel. Returns `None` if the call needs more and is entitled to
     /// it. Calls have no side effects, so it can then be made again.
     pub fn call_briefly(
         &self,
         plugin: &PluginHash,
         call: &Call,
         fuel: u64,
-    ) -> Option<(Result<Answer, Failure>, Stats)> {
-        let Some(plugin) = self.find(plugin) else { return Some((Err(Failure::Missing), Stats::default())) };
+    ) -> Option<(Result<Answer, Failure>, Stats, Option<Report>)> {
+        let Some(plugin) = self.find(plugin) else {
+            return Some((Err(Failure::Missing), Stats::default(), None));
+        };
         let budget = call.key().budget.unwrap_or(plugin.loaded.description.budget);
         let is_cut = fuel < self.limits.fuel(budget, call.input_bytes());
         let journal = &plugin.journal;
         let purpose = if is_cut { Purpose::Brief(call, journal, fuel) } else { Purpose::Key(call, journal) };
         match self.invoke(&plugin, call, purpose) {
             (Err(Failure::OutOfFuel), ..) if is_cut => None,
-            (answer, stats, _) => Some((answer, stats)),
+            called => Some(called),
+        }
+    }
+
+    /// Like [`Host::call_briefly`], but never waits, and gives up on a call that logs or needs more than
+    /// [`INLINE_MEMORY_BYTES_MAX`]. A failure says nothing about the plugin, so make the call again in full.
+    pub fn call_inline(
+        &self,
+        plugin: &PluginHash,
+        call: &Call,
+        fuel: u64,
+    ) -> (Result<Answer, Failure>, Stats, Option<Report>) {
+        match (self.find(plugin), self.inline_slot.try_acquire()) {
+            (Some(plugin), Some(_slot)) => self.invoke(&plugin, call, Purpose::Inline(fuel)),
+            (None, _) => (Err(Failure::Missing), Stats::default(), None),
+            (_, None) => (Err(Failure::Timeout), Stats::default(), None),
         }
     }
 
@@ -487,25 +512,25 @@ impl Host {
         body: impl FnOnce(Running<'_>) -> wasmtime::Result<T>,
     ) -> (Result<T, Failure>, Stats) {
         let (slots, log_rate, deadline) = match purpose {
-            Purpose::Trial(deadline) => (&self.trial_slot, None, deadline),
-            Purpose::DryRun => (&self.dry_run_slots, None, None),
+            Purpose::Trial(deadline) => (Some(&self.trial_slot), None, deadline),
+            Purpose::DryRun => (Some(&self.dry_run_slots), None, None),
+            Purpose::Inline(_) => (None, None, None),
             Purpose::Key(..) | Purpose::Brief(..) | Purpose::Other => {
-                (&self.slots, Some(Arc::clone(&compiled.log_rate)), None)
+                (Some(&self.slots), Some(Arc::clone(&compiled.log_rate)), None)
             }
         };
-        let _slot = slots.acquire();
+        let _slot = slots.map(Slots::acquire);
         let started = Instant::now();
-        let guest = Guest::new(
-            *hash,
-            self.limits.memory_bytes(budget, input_bytes),
-            &self.limits,
-            Arc::clone(&self.guest_bytes),
-            log_rate,
-        );
-        let fuel = match purpose {
-            Purpose::Brief(.., fuel) => fuel,
-            _ => self.limits.fuel(budget, input_bytes),
+        let (fuel, memory_bytes) =
+            (self.limits.fuel(budget, input_bytes), self.limits.memory_bytes(budget, input_bytes));
+        let (fuel, memory_bytes) = match purpose {
+            Purpose::Brief(.., less) => (less, memory_bytes),
+            Purpose::Inline(less) => (fuel.min(less), memory_bytes.min(INLINE_MEMORY_BYTES_MAX)),
+            _ => (fuel, memory_bytes),
         };
+        let mut guest =
+            Guest::new(*hash, memory_bytes, &self.limits, Arc::clone(&self.guest_bytes), log_rate);
+        guest.may_log = !matches!(purpose, Purpose::Inline(_));
 
         let mut store = Store::new(compiled.pre.engine(), guest);
         store.limiter(|guest| guest);

@@ -289,6 +289,7 @@ impl Driver {
         self.state.effects = effects;
         self.state.pending_events = again;
         self.state.encoder.end_iteration();
+        self.plugins.end_iteration();
         for link in self.state.links.values_mut() {
             if !link.messages.is_empty() {
                 link.outbox.push(&mut link.messages);

@@ -3,9 +3,10 @@
 //! They bypass the lanes, circuit breakers, logs and metrics of real calls.
 
 use super::convert;
+use super::steps::{self, Outcome};
 use super::three_way::Conflict;
 use merganser_core::model::plugin::{PluginAnswer, PluginCall};
-use merganser_plugin_host::{DryRun, Failure, Stats, World, validation};
+use merganser_plugin_host::{DryRun, Failure, Stats};
 use parking_lot::FairMutex;
 
 /// The result of [`call`].
@@ -18,27 +19,15 @@ pub(crate) struct Called {
 
 /// Makes a call as a worker would, and blocks until it ends. Fails if the node, not the plugin, is at fault.
 pub(crate) fn call(plugin: &DryRun, call: PluginCall) -> Result<Called, Failure> {
-    let conflict = Conflict::of(&call).filter(|_| plugin.loaded().world == World::ThreeWay);
-    let call = convert::call(call);
+    let (world, conflict) = (Some(plugin.loaded().world), Conflict::of(&call));
     let mut input_id = None;
-    let mut one = |call| {
-        let (answer, stats, id, report) = plugin.call_with_report(&call);
-        input_id = id;
-        (answer, stats, report)
-    };
-    let (mut outcome, mut stats, report) = match conflict {
-        Some(conflict) => conflict.merge(call.key(), plugin.limits(), &mut one),
-        None => {
-            let (answer, stats, _) = one(call.clone());
-            (answer, stats, None)
-        }
-    };
-    if let Some(call) = validation::of_result(&call, &outcome) {
-        let (validated, used, _) = one(call);
-        stats += used;
-        outcome = validation::judge(outcome, validated);
-    }
-    match outcome {
+    let Outcome { answer, stats, report } =
+        steps::run(world, plugin.limits(), &convert::call(call), conflict.as_ref(), |call, _| {
+            let (answer, stats, id, report) = plugin.call_with_report(call);
+            input_id = id;
+            (answer, stats, report)
+        });
+    match answer {
         Err(failure @ Failure::Host(_)) => Err(failure),
         answer => Ok(Called { answer: convert::answer(answer, report), stats, input_id }),
     }

@@ -6,6 +6,8 @@
 //!   Effect::KeepPlugins ────────────────────────────────────▶ loader ─▶ Host::keep
 //! ```
 //!
+//! A short call runs `inline` instead, on the event loop.
+//!
 //! Lanes are served round-robin. Neither one lane nor all slow lanes together can occupy all workers, and one
 //! lane cannot fill the queue, so a plugin that loops delays only its own keyspace (P7). One more thread runs
 //! short calls that wait behind long ones, and the answers of long calls are kept for retries. A failed call is
@@ -14,6 +16,7 @@
 mod claims;
 mod convert;
 pub(crate) mod dry_run;
+mod inline;
 mod lanes;
 mod loads;
 pub(crate) mod patch;
@@ -21,6 +24,7 @@ mod poison;
 pub(crate) mod precompile;
 mod priority;
 mod slow_answers;
+mod steps;
 mod three_way;
 pub(crate) mod unreadable;
 mod worker;
@@ -30,15 +34,16 @@ use crate::node::inbox::{DriverHandle, Input};
 use crate::observability::metrics::Metrics;
 use bytes::Bytes;
 use claims::Claims;
+use inline::Inline;
 use lanes::{Job, Lanes, Taken};
 use loads::{Load, Message};
 use merganser_core::base::id::{KeyspaceId, PluginHash, Ticket};
 use merganser_core::model::catalog::{Catalog, PluginRef, Policy};
-use merganser_core::model::plugin::{MergeReport, PluginAnswer, PluginCall, World};
+use merganser_core::model::plugin::{PluginAnswer, PluginCall, World};
 use merganser_core::protocol::event::Event;
 use merganser_plugin_host::{
-    self as host, Answer, Breaker, BreakerOptions, Cache, Change, Compiler, Failure, Host, Limits, Permit,
-    Stats, validation,
+    self as host, Answer, Breaker, BreakerOptions, Cache, Call, Change, Compiler, Failure, Host, Limits,
+    Permit, Stats,
 };
 use parking_lot::Mutex;
 use poison::{Poison, Subject};
@@ -49,6 +54,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Instant;
+use steps::{Outcome, Step};
 use three_way::Conflict;
 use worker::Next;
 
@@ -74,6 +80,7 @@ pub(crate) struct Plugins {
 
 struct Shared {
     host: Arc<Host>,
+    inline: Inline,
     lanes: Lanes,
     breakers: Mutex<BTreeMap<Lane, Breaker>>,
     poison: Mutex<Poison>,
@@ -99,6 +106,7 @@ impl Plugins {
     ) -> Result<Plugins, Error> {
         let shared = Arc::new(Shared {
             host: shared_host(threads)?,
+            inline: Inline::default(),
             lanes: Lanes::new(threads as usize, queue_bytes_max),
             breakers: Mutex::default(),
             poison: Mutex::default(),
@@ -127,8 +135,8 @@ impl Plugins {
         Ok(Plugins { shared, loader, patches })
     }
 
-    /// Queues a call, whose result arrives later as an input to the driver. If the call is refused, returns
-    /// its failure event at once.
+    /// Queues a call, whose result arrives later as an input to the driver. If the call is short or refused,
+    /// returns its event at once.
     pub(crate) fn call(&self, ticket: Ticket, plugin: PluginHash, call: PluginCall) -> Option<Event> {
         let refused = |reason: &str| {
             self.shared.metrics.plugin_calls_refused.add(1);
@@ -165,10 +173,17 @@ impl Plugins {
         {
             self.prepare(plugin);
         }
-        self.shared
-            .lanes
-            .push(lane, Job { ticket, call, conflict, bytes, subject, is_probe: permit == Permit::Probe });
+        let job = Job { ticket, call, conflict, bytes, subject, is_probe: permit == Permit::Probe };
+        if let Some(outcome) = self.shared.inline.run(&self.shared.host, convert::hash(plugin), &job) {
+            return Some(Event::PluginDone { ticket, answer: self.shared.finish(&lane, &job, outcome) });
+        }
+        self.shared.lanes.push(lane, job);
         None
+    }
+
+    /// Renews the time that calls may take on the event loop.
+    pub(crate) fn end_iteration(&self) {
+        self.shared.inline.end_iteration();
     }
 
     /// Compiles an uploaded module.
@@ -265,35 +280,14 @@ impl Shared {
             return Next::Continue;
         }
         let plugin = convert::hash(lane.1);
-        let (mut outcome, mut stats, report) = match &job.conflict {
-            Some(conflict) if self.host.world(&plugin) == Some(host::World::ThreeWay) => {
-                conflict.merge(job.call.key(), self.host.limits(), |call| {
-                    self.host.call_with_report(&plugin, call)
-                })
-            }
-            _ => {
-                let validation = unreadable::validation(&job.call);
-                let (mut outcome, mut stats) = self.host.call(&plugin, job.call.clone());
-                if let Some(validation) = validation.filter(|_| unreadable::undecodable(&outcome).is_some()) {
-                    let (validated, used) = self.host.call(&plugin, validation);
-                    stats += used;
-                    if let Some(message) = unreadable::undecodable(&validated) {
-                        outcome = Ok(host::Answer::Unresolved(unreadable::reason(message)));
-                    }
-                }
-                (outcome, stats, None)
-            }
-        };
-        if let Some(call) = validation::of_result(&job.call, &outcome) {
-            let (validated, used) = self.host.call(&plugin, call);
-            stats += used;
-            outcome = validation::judge(outcome, validated);
+        let outcome =
+            self.run_steps(plugin, &job, |call, _| self.host.call_with_report(&plugin, call.clone()));
+        if let Ok(answer) = &outcome.answer {
+            self.slow_answers.lock().offer(lane.1, &job.call, Some(answer), outcome.stats.fuel);
         }
-        if let Ok(answer) = &outcome {
-            self.slow_answers.lock().offer(lane.1, &job.call, Some(answer), stats.fuel);
-        }
-        self.lanes.done(&lane, slow, stats.micros);
-        self.finish(lane, &job, outcome, stats, report)
+        self.inline.observe(plugin, &job, &outcome);
+        self.lanes.done(&lane, slow, outcome.stats.micros);
+        self.send(&lane, &job, outcome)
     }
 
     /// Waits for a call that is held up by others, and runs it if it is short.
@@ -303,12 +297,15 @@ impl Shared {
             return Next::Continue;
         }
         let plugin = convert::hash(lane.1);
-        // The module may not be loaded yet, and a three-way conflict may take many calls.
-        let is_one_call = |world| world != host::World::ThreeWay || job.conflict.is_none();
-        let is_long = self.slow_answers.lock().is_long(lane.1, &job.call);
-        if !is_long && self.host.world(&plugin).is_some_and(is_one_call) {
-            if let Some((outcome, stats)) = self.call_briefly(&plugin, &job.call) {
-                return self.finish(lane, &job, outcome, stats, None);
+        let mut is_long = self.slow_answers.lock().is_long(lane.1, &job.call);
+        if !is_long && self.host.contains(&plugin) {
+            let outcome = self.run_steps(plugin, &job, |call, used| {
+                let step = self.host.call_briefly(&plugin, call, BRIEF_FUEL.saturating_sub(used));
+                is_long |= step.is_none();
+                step.unwrap_or((Err(Failure::OutOfFuel), Stats::default(), None))
+            });
+            if !is_long {
+                return self.send(&lane, &job, outcome);
             }
             self.slow_answers.lock().offer(lane.1, &job.call, None, BRIEF_FUEL);
         }
@@ -317,17 +314,13 @@ impl Shared {
         Next::Continue
     }
 
-    /// Makes a call and validates its result, unless either takes long.
-    fn call_briefly(
+    fn run_steps(
         &self,
-        plugin: &host::PluginHash,
-        call: &host::Call,
-    ) -> Option<(Result<Answer, Failure>, Stats)> {
-        let (outcome, mut stats) = self.host.call_briefly(plugin, call, BRIEF_FUEL)?;
-        let Some(call) = validation::of_result(call, &outcome) else { return Some((outcome, stats)) };
-        let (validated, used) = self.host.call_briefly(plugin, &call, BRIEF_FUEL)?;
-        stats += used;
-        Some((validation::judge(outcome, validated), stats))
+        plugin: host::PluginHash,
+        job: &Job,
+        step: impl FnMut(&Call, u64) -> Step,
+    ) -> Outcome {
+        steps::run(self.host.world(&plugin), self.host.limits(), &job.call, job.conflict.as_ref(), step)
     }
 
     /// Answers a call that repeats a slow one, and returns whether it did. A breaker's probe must really run.
@@ -338,20 +331,25 @@ impl Shared {
         true
     }
 
-    /// Records how a call ended, and sends its answer to the driver.
+    /// Sends the outcome of a thread's call to the driver.
+    fn send(&self, lane: &Lane, job: &Job, outcome: Outcome) -> Next {
+        let of_host = matches!(outcome.answer, Err(Failure::Host(_)));
+        self.driver.send(Input::PluginDone { ticket: job.ticket, answer: self.finish(lane, job, outcome) });
+        if of_host { Next::Replace } else { Next::Continue }
+    }
+
+    /// Records how a call ended, and returns its answer.
     fn finish(
         &self,
-        lane: Lane,
+        lane: &Lane,
         job: &Job,
-        outcome: Result<Answer, Failure>,
-        stats: Stats,
-        report: Option<Box<MergeReport>>,
-    ) -> Next {
+        Outcome { answer: outcome, stats, report }: Outcome,
+    ) -> PluginAnswer {
         self.metrics.plugin_calls.add(1);
         let plugin = convert::hash(lane.1);
         tracing::debug!(%plugin, keyspace = lane.0, fuel = stats.fuel, micros = stats.micros, "plugin_called");
-        let change = match self.record_outcome(&lane, job.subject, &outcome, stats.micros) || job.is_probe {
-            true => self.breaker(&lane, |breaker, now| breaker.record(&outcome, stats.micros, now)),
+        let change = match self.record_outcome(lane, job.subject, &outcome, stats.micros) || job.is_probe {
+            true => self.breaker(lane, |breaker, now| breaker.record(&outcome, stats.micros, now)),
             false => Change::None,
         };
         if outcome.is_err() {
@@ -359,21 +357,18 @@ impl Shared {
         }
         let module = format!("{:?}", lane.1);
         self.metrics.plugin_calls_by_module.record(&lane.0, &module, &stats, outcome.is_err());
-        let of_host = matches!(outcome, Err(Failure::Host(_)));
-        if of_host {
+        if matches!(outcome, Err(Failure::Host(_))) {
             self.metrics.plugin_host_failures.add(1);
         }
         if change == Change::Tripped {
             self.metrics.plugin_breakers_tripped.add(1);
             tracing::warn!(%plugin, keyspace = lane.0, "plugin_breaker_tripped");
         }
-        let answer = convert::answer(outcome, report);
         // The keyspace may have been dropped while this call waited or ran.
         if !self.attached.lock().contains_key(&lane.0) {
             self.forget(&lane.0);
         }
-        self.driver.send(Input::PluginDone { ticket: job.ticket, answer });
-        if of_host { Next::Replace } else { Next::Continue }
+        convert::answer(outcome, report)
     }
 
     fn forget(&self, keyspace: &str) {
@@ -432,6 +427,7 @@ impl Shared {
             hashes.iter().copied().chain(built_in).map(|hash| format!("{hash:?}")).collect();
         self.metrics.plugin_calls_by_module.keep(|module| kept.contains(module));
         self.claims.set(hashes.iter().map(|hash| convert::hash(*hash)).collect(), &self.host);
+        self.inline.keep_loaded(&self.host);
     }
 
     /// Records the outcome of a key's call, and returns whether to report it to the breaker. Repeated

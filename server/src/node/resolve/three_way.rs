@@ -3,7 +3,7 @@
 use super::convert;
 use merganser_core::model::plugin::{Base, MergeReport, PluginAnswer, PluginCall, PluginSibling};
 use merganser_core::model::three_way::fold;
-use merganser_plugin_host::{self as host, Answer, Call, Failure, KeyInfo, Limits, Report, Stats};
+use merganser_plugin_host::{self as host, Answer, Call, Failure, KeyInfo, Report};
 
 /// Siblings and their common ancestors.
 pub(super) struct Conflict {
@@ -26,18 +26,13 @@ impl Conflict {
         self.bases.iter().map(Base::size_bytes).sum()
     }
 
-    /// Merges all siblings. No further call starts once the calls together have taken as long as one may.
+    /// Merges all siblings.
     pub(super) fn merge(
         &self,
         key: &KeyInfo,
-        limits: &Limits,
-        mut call: impl FnMut(Call) -> (Result<Answer, Failure>, Stats, Option<Report>),
-    ) -> (Result<Answer, Failure>, Stats, Option<Box<MergeReport>>) {
-        let mut total = Stats::default();
+        mut call: impl FnMut(&Call) -> (Result<Answer, Failure>, Option<Report>),
+    ) -> (Result<Answer, Failure>, Option<Box<MergeReport>>) {
         let mut merge = |base, left: &PluginSibling, right: &PluginSibling| {
-            if u128::from(total.micros) > limits.cpu_time.as_micros() {
-                return Err(Failure::Timeout);
-            }
             let base = match base {
                 Base::Value { value, content_type } => {
                     host::Base::Value { value, content_type: convert::content_type(content_type) }
@@ -46,8 +41,7 @@ impl Conflict {
                 Base::Lost | Base::Merged { .. } | Base::Replay { .. } => host::Base::Lost,
             };
             let [left, right] = [left, right].map(|side| convert::sibling(side.clone()));
-            let (answer, stats, report) = call(Call::ThreeWay { key: key.clone(), base, left, right });
-            total += stats;
+            let (answer, report) = call(&Call::ThreeWay { key: key.clone(), base, left, right });
             let report = report.map(|Report { discarded, coincided }| {
                 Box::new(MergeReport { discarded, coincided, is_unknown: false })
             });
@@ -63,6 +57,6 @@ impl Conflict {
             PluginAnswer::Unresolved(reason) => Ok(Answer::Unresolved(reason)),
             _ => Err(Failure::BadAnswer("not a verdict".into())),
         });
-        (answer, total, total_report)
+        (answer, total_report)
     }
 }
