@@ -270,6 +270,24 @@ mod tests {
     }
 
     #[test]
+    fn a_chain_of_deltas_restores_its_last_value() {
+        let random = &mut SmallRng::seed_from_u64(2);
+        let first = random_bytes(random, 20_000, 200);
+        let (mut last, mut deltas) = (first.clone(), Vec::new());
+        for _ in 0..2 * PIECES_MAX {
+            let (before, at) = (last.clone(), random.random_range(0..last.len() - 9));
+            last.splice(at..at + random.random_range(0..9), random_bytes(random, 4, 200));
+            deltas.push(between(&before, &last));
+        }
+        let restore =
+            |deltas: &[Bytes], max| apply_all(first.clone().into(), deltas.iter().map(|it| &it[..]), max);
+        assert_eq!(restore(&deltas, 1 << 20).unwrap(), last);
+        assert_eq!(restore(&[], 1 << 20).unwrap(), first);
+        assert_eq!(restore(&deltas, last.len() - 1), None);
+        assert_eq!(restore(&[between(&first, &first[..100]), deltas[0].clone()], 1 << 20), None);
+    }
+
+    #[test]
     fn an_unrelated_value_costs_little_more_than_itself() {
         let random = &mut SmallRng::seed_from_u64(2);
         let (source, target) = (random_bytes(random, 10_000, 255), random_bytes(random, 10_000, 255));

@@ -10,6 +10,7 @@ mod resends;
 use crate::base::id::{ActorId, Dot};
 use crate::model::catalog::Settings;
 use crate::model::plugin::{Base, MergeReport, PluginAnswer, PluginSibling};
+use crate::model::version::edit_log::RESTORED_BYTES_MAX;
 use crate::model::version::{Ancestor, DotSet, Lineage, Past, Siblings};
 use bytes::Bytes;
 pub(crate) use replay::of_replay;
@@ -18,13 +19,11 @@ use std::collections::BTreeMap;
 
 /// The maximum number of plugin calls that one read spends on merging ancestors.
 const INNER_CALLS_MAX: usize = 64;
-/// Once this many bytes of earlier values have been restored for one read, further bases are lost.
-const RESTORED_BYTES_MAX: usize = 32 << 20;
 
 /// Returns the base for merging in each of `shown` after the first. `shown` must be siblings of `state`.
 /// For a document with an edit log, the result is usually a single [`Base::Replay`] instead.
 pub(crate) fn bases(settings: &Settings, state: &Siblings, shown: &[PluginSibling]) -> Vec<Base> {
-    if shown.len() > 1 && state.with_edits().any(|(_, version)| version.log.is_some()) {
+    if shown.len() > 1 && state.has_edit_log() {
         return replay::bases(state, shown);
     }
     // A write that has not arrived may be another attempt of an edit that one side has.

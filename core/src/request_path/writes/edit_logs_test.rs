@@ -204,6 +204,22 @@ fn editor_far_from_the_document_takes_little_space() {
 }
 
 #[test]
+#[ignore = "long: runs many edits"]
+fn long_session_on_the_other_side_needs_no_guess() {
+    let scene = &mut Scene::new(&merge_at_write());
+    let mut ada = scene.split_at("id=1");
+    scene.save(0, &mut ada, "tea=1");
+    scene.update(0, "m=1");
+    scene.save(1, &mut ada, "tea=");
+    for round in 1..=600 {
+        scene.save(1, &mut ada, &format!("ada={round}"));
+        scene.update(1, &format!("n={round}"));
+    }
+    assert_eq!(scene.heal(), "ada=600 id=1 m=1 n=600");
+    assert!(!is_guess(scene, 0, Level::All));
+}
+
+#[test]
 fn resend_with_an_invalid_context_is_recognized() {
     let scene = &mut Scene::new(&merge_at_write());
     scene.update(0, "id=1");

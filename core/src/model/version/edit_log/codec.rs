@@ -25,7 +25,7 @@ const LOST: u64 = 1;
 /// Added to a value's distance from the last delta.
 const STORED: u64 = 2;
 
-/// A version's edit log. It stays encoded, because a key with one version is read without it.
+/// A version's edit log. It stays encoded, because replicas only copy it, and a get needs only its head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredLog {
     /// The tips of the checkpoint, the edits after it, and the deleted writes.

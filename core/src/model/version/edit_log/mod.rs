@@ -22,7 +22,7 @@ mod values;
 
 pub use codec::StoredLog;
 pub use history::ancestors;
-pub(crate) use replay::{Replay, Replayed};
+pub(crate) use replay::{RESTORED_BYTES_MAX, Replay, Replayed};
 pub(crate) use trim::Limits;
 
 use super::{DotSet, EditId, Stamp};

@@ -11,10 +11,10 @@ use crate::base::id::Dot;
 use crate::model::version::{DotSet, Siblings, Stamp};
 use bytes::Bytes;
 
-/// The most merges of one replay.
-const MERGES_MAX: usize = 1_024;
-/// The most bytes of values that one replay restores.
-const RESTORED_BYTES_MAX: usize = 32 << 20;
+/// The most bytes of earlier values that one join restores.
+pub(crate) const RESTORED_BYTES_MAX: usize = 32 << 20;
+/// A smaller value counts as this large, which bounds the number of plugin calls.
+const COUNTED_BYTES_MIN: usize = 1 << 10;
 /// A put stores a snapshot if that saves later replays this many steps.
 const SNAPSHOT_STEPS_MIN: usize = 16;
 
@@ -58,7 +58,7 @@ enum Combined {
 }
 
 fn merges_max(value_bytes: usize) -> usize {
-    MERGES_MAX.min(RESTORED_BYTES_MAX / (2 * value_bytes).max(1))
+    RESTORED_BYTES_MAX / (2 * value_bytes.max(COUNTED_BYTES_MIN))
 }
 
 impl Siblings {

@@ -58,6 +58,18 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
     }
 }
 
+impl Write {
+    /// Lets a delete, or a put that follows one, also replace the versions that only have other attempts of deleted edits.
+    pub(super) fn cover_deleted_attempts(&mut self, state: &KeyState) {
+        let is_delete = matches!(self.change, Change::Delete { receipt: None });
+        if let (KeyState::Causal(siblings), Some(context)) = (state, &mut self.context)
+            && (is_delete || context.parent.as_ref().is_some_and(|parent| parent.shown == Shown::Nothing))
+        {
+            context.seen.join(&siblings.seen_as_attempts(context));
+        }
+    }
+}
+
 /// Returns whether a write without a condition would go wrong on a copy that has missed writes.
 fn needs_current_state(cx: &FlowContext) -> bool {
     // A retry must find its first attempt. A patch reads later in any case. A rerun's client has just read, and a second

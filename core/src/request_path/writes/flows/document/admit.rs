@@ -1,6 +1,6 @@
 //! Compares a put with its key's state, and decides whether it must be merged.
 
-use super::stages::Work;
+use super::stages::{Standing, Work};
 use super::{Document, FlowContext, Logged, Read, Stage, Step, Write, step_deadline};
 use crate::model::quorum::{Count, Scope};
 use crate::model::request::Problem;
@@ -59,20 +59,24 @@ impl Document {
             return Ok(Step::AwaitTurn(step_deadline(cx)));
         }
         cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
-        // Another client may have built on the first attempt of a retry, and brought its own edit here.
-        let mut awaited = if has_log { log.awaited().minus(&known) } else { siblings.awaited() };
-        if let Some(earliest) = cx.write.earliest_attempt(cx.ctx, cx.cluster_view) {
-            awaited = awaited.minus(&log.needed_before(earliest));
-        }
-        let may_be_awaited = cx.write.is_retry()
-            && !awaited.within(&if is_rerun { DotSet::new() } else { edits.clone() })
-            && !cx.write.is_connected(cx.ctx, cx.cluster_view);
+        let may_be_awaited = cx.write.is_retry() && !cx.write.is_connected(cx.ctx, cx.cluster_view) && {
+            // Another client may have built on the first attempt of this retry, and brought its own edit here.
+            let mut awaited = if has_log { log.awaited().minus(&known) } else { siblings.awaited() };
+            if let Some(earliest) = cx.write.earliest_attempt(cx.ctx, cx.cluster_view) {
+                awaited = awaited.minus(&log.needed_before(earliest));
+            }
+            if is_rerun { !awaited.is_empty() } else { !awaited.within(&edits) }
+        };
         // If no node has the client's writes, they were deleted and collected. A patch's tests then fail instead of waiting.
         let is_current = !may_be_awaited && (!is_behind || (self.has_searched && siblings.is_empty()));
-        let mut work = Work::new(cx.write, state, wall);
-        (work.is_behind, work.is_current, work.has_log) = (is_behind, is_current, has_log);
-        work.must_wait = may_be_awaited || (is_behind && !has_log);
-        work.may_be_resent = log.may_have_forgotten(&edits, &known);
+        let standing = Standing {
+            is_behind,
+            is_current,
+            must_wait: may_be_awaited || (is_behind && !has_log),
+            is_beyond_memory: log.may_have_forgotten(&edits, &known),
+            has_log,
+        };
+        let work = Work::new(cx.write, state, wall, standing);
         let may_be_resent =
             cx.write.is_patch() || is_rerun || is_behind || !(work.has_seen_all || cx.write.repeats_base());
         if may_be_resent

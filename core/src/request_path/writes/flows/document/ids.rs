@@ -4,7 +4,7 @@ use super::{Change, Write};
 use crate::base::id::Millis;
 use crate::model::request::{Basis, Operation, Problem};
 use crate::model::version::edit_log::EditLog;
-use crate::model::version::{Context, EditId, KeyState, Parent, Shown};
+use crate::model::version::{Context, EditId, KeyState, Parent};
 use crate::request_path::attempt::of_sibling;
 use crate::runtime::draft::Issued;
 
@@ -61,16 +61,6 @@ impl Write {
             id = id.next();
         }
         self.edit = Some(id);
-    }
-
-    /// Lets a delete, or a put that follows one, also replace the versions that only have other attempts of deleted edits.
-    pub(in crate::request_path::writes) fn cover_deleted_attempts(&mut self, state: &KeyState) {
-        let is_delete = matches!(self.change, Change::Delete { receipt: None });
-        if let (KeyState::Causal(siblings), Some(context)) = (state, &mut self.context)
-            && (is_delete || context.parent.as_ref().is_some_and(|parent| parent.shown == Shown::Nothing))
-        {
-            context.seen.join(&siblings.seen_as_attempts(context));
-        }
     }
 
     /// Returns an earlier attempt of a delete or a blind put that the key's list of requests has forgotten.

@@ -39,6 +39,16 @@ pub(in crate::request_path::writes) struct Recorded {
     pub(in crate::request_path::writes) seen: DotSet,
 }
 
+/// What a put's value follows from.
+enum Previous {
+    /// The key's document.
+    Document(Bytes),
+    /// The key has none.
+    Absent,
+    /// Not from what the key has, so the put becomes a sibling or overrules that.
+    Unrelated,
+}
+
 /// The versions from which a write is made.
 struct Source<'a> {
     siblings: &'a Siblings,
@@ -170,8 +180,8 @@ impl Write {
         let kind = if self.checked.is_some() { RunKind::Checked } else { RunKind::Merged };
         let logged = self.logged.as_deref();
 
-        match self.document_before(source, &edits) {
-            Some(Some(before)) => {
+        match self.previous(source, &edits) {
+            Previous::Document(before) => {
                 source.add_join(log, &before, stamp);
                 if let Some((tips, value)) = logged.and_then(|it| it.snapshot.clone()) {
                     log.add_snapshot(tips, value);
@@ -181,14 +191,14 @@ impl Write {
                     None => edit(kind, source.known.clone(), Before::Value(before), value.clone()),
                 });
             }
-            Some(None) => {
+            Previous::Absent => {
                 let deleted = if source.is_joined { &source.known } else { &source.seen };
                 log.delete_all(deleted);
                 let seen = with_edits();
                 let kind = if seen.is_empty() { kind } else { RunKind::Successor };
                 log.append(edit(kind, seen, Before::Nothing, value.clone()));
             }
-            None => {
+            Previous::Unrelated => {
                 let (base, shown) = (self.base().into(), self.parent().map(|parent| parent.shown));
                 if shown == Some(Shown::Nothing) {
                     log.delete_all(&source.seen);
@@ -211,18 +221,21 @@ impl Write {
         }
     }
 
-    /// Returns the key's document before a put, or `Some(None)` if it had none. Returns `None` if the put's value does not
-    /// follow from that document, and so becomes a sibling or overrules it. Its client's value has these `edits`.
-    fn document_before(&self, source: &Source, edits: &DotSet) -> Option<Option<Bytes>> {
+    /// Returns what a put follows from, if its client's value has these `edits`.
+    fn previous(&self, source: &Source, edits: &DotSet) -> Previous {
+        let of = |value: Option<&Bytes>| value.cloned().map_or(Previous::Absent, Previous::Document);
         if let (Change::Put { base, .. }, true) = (&self.change, source.is_joined) {
-            return Some(base.clone());
+            return of(base.as_ref());
         }
         if Before::from(self.base()) == Before::Nothing {
-            return source.replaces_values().then_some(None);
+            return if source.replaces_values() { Previous::Absent } else { Previous::Unrelated };
         }
         let mut versions = source.siblings.iter();
-        let (Some(only), None) = (versions.next(), versions.next()) else { return None };
-        let is_current = source.is_replaced(only) && edits.within(&source.known);
-        is_current.then(|| only.1.content.value().filter(|_| !only.1.is_expired(source.wall)).cloned())
+        match (versions.next(), versions.next()) {
+            (Some(only @ (_, version)), None) if source.is_replaced(only) && edits.within(&source.known) => {
+                of(version.content.value().filter(|_| !version.is_expired(source.wall)))
+            }
+            _ => Previous::Unrelated,
+        }
     }
 }

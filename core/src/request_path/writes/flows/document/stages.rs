@@ -14,21 +14,26 @@ use crate::runtime::plugin_calls::{key_info, plugin_failed, reason};
 use crate::runtime::step::StepContext;
 use bytes::Bytes;
 
+/// How a put relates to the state with which it is merged.
+pub(super) struct Standing {
+    /// Whether the state lacks edits that the client has.
+    pub(super) is_behind: bool,
+    /// Whether a patch can be tested against the state.
+    pub(super) is_current: bool,
+    /// Whether the put must become a sibling, because only the writes that are missing can tell what it changes.
+    pub(super) must_wait: bool,
+    /// Whether the put is so old that the document would not recognize an earlier copy of it.
+    pub(super) is_beyond_memory: bool,
+    /// Whether its version gets an edit log.
+    pub(super) has_log: bool,
+}
+
 /// What is known of a merge in progress.
 pub(super) struct Work {
     /// The key's state when the put got its turn, and the wall-clock time then.
     state: KeyState,
     wall: Millis,
-    /// Whether `state` lacks edits that the client has.
-    pub(super) is_behind: bool,
-    /// Whether a patch can be tested against `state`.
-    pub(super) is_current: bool,
-    /// Whether the put must become a sibling, because only the writes that are missing can tell what it changes.
-    pub(super) must_wait: bool,
-    /// Whether the put is so old that the document would not recognize an earlier copy of it.
-    pub(super) may_be_resent: bool,
-    /// Whether its version gets an edit log.
-    pub(super) has_log: bool,
+    standing: Standing,
     /// The tips of the edits whose join is being computed as a snapshot.
     snapshot_tips: DotSet,
     /// Whether the client has seen all live versions.
@@ -62,18 +67,14 @@ impl Next {
 }
 
 impl Work {
-    pub(super) fn new(write: &Write, state: &KeyState, wall: Millis) -> Work {
+    pub(super) fn new(write: &Write, state: &KeyState, wall: Millis, standing: Standing) -> Work {
         let (live, seen, target) = (state.live_at(wall), write.seen(), &write.target);
         let conflict = Conflict::of(&target.entry, target.key.clone(), &live);
         let versions = view::of_siblings(target, &live).siblings;
         Work {
             state: state.clone(),
             wall,
-            is_behind: false,
-            is_current: true,
-            must_wait: false,
-            may_be_resent: false,
-            has_log: false,
+            standing,
             snapshot_tips: DotSet::new(),
             has_seen_all: versions.iter().flat_map(|version| &version.dots).all(|dot| seen.contains(*dot)),
             current: versions.into_iter().find(|version| version.content.is_some()),
@@ -111,7 +112,7 @@ impl Merger<'_> {
     /// Joins the key's versions, if it has several.
     pub(super) fn join(&mut self) -> Result<Next, Problem> {
         let Some(conflict) = &self.work.conflict else { return self.edit() };
-        if self.work.must_wait && !self.write.is_patch() && self.write.base() != Base::Lost {
+        if self.work.standing.must_wait && !self.write.is_patch() && self.write.base() != Base::Lost {
             return Ok(Next::Sibling);
         }
         let saw_siblings = self.write.parent().is_some_and(|parent| parent.shown == Shown::Unknown);
@@ -185,7 +186,7 @@ impl Merger<'_> {
         if patch.is_some() && self.write.parent().is_none() {
             // A fallback replica may know nothing of the document, and would create a second one.
             let is_primary = self.write.primaries.contains(&self.cluster_view.config.node);
-            if !self.work.is_current || !is_primary {
+            if !self.work.standing.is_current || !is_primary {
                 return Err(Problem::Stale { missing: Vec::new() });
             }
             self.work.needs_log = true;
@@ -201,7 +202,7 @@ impl Merger<'_> {
             return self.merge();
         };
         let key = key_info(&self.write.target);
-        let current = if self.work.is_current {
+        let current = if self.work.standing.is_current {
             CurrentValue::Known(self.work.value().cloned())
         } else {
             CurrentValue::Unknown
@@ -243,22 +244,23 @@ impl Merger<'_> {
         let base = self.write.base();
         if self.work.has_seen_all {
             let has_current = self.write.parent().is_some_and(|it| it.shown == self.work.shown());
-            if has_current && !self.work.must_wait && !self.work.is_behind {
+            if has_current && !self.work.standing.must_wait && !self.work.standing.is_behind {
                 // The put also follows the versions that its client was not shown: deletes and redundant ones.
                 self.descend_from_current();
                 return Ok(Next::Log);
             }
             // Unless the put can be merged, it replaces all that its client has seen.
-            let can_merge =
-                self.work.has_log && matches!(base, Base::Value { .. }) && self.work.current.is_some();
-            if self.work.must_wait || !can_merge {
+            let can_merge = self.work.standing.has_log
+                && matches!(base, Base::Value { .. })
+                && self.work.current.is_some();
+            if self.work.standing.must_wait || !can_merge {
                 return Ok(Next::Log);
             }
         }
         let Change::Put { value, content_type, expires_at, .. } = self.write.change.clone() else {
             return Ok(Next::Sibling);
         };
-        if self.work.must_wait || base == Base::Lost {
+        if self.work.standing.must_wait || base == Base::Lost {
             return Ok(Next::Sibling);
         }
         let Some(current) = self.work.current.clone() else {
@@ -267,8 +269,10 @@ impl Merger<'_> {
             return Ok(Next::Sibling);
         };
         let stored = current.content.clone().unwrap_or_default();
-        if matches!(&base, Base::Value { value, .. } if *value == stored) && !self.work.may_be_resent {
-            if self.work.is_behind {
+        if matches!(&base, Base::Value { value, .. } if *value == stored)
+            && !self.work.standing.is_beyond_memory
+        {
+            if self.work.standing.is_behind {
                 self.log_as_sent();
             }
             self.descend_from_current();
@@ -307,9 +311,9 @@ impl Merger<'_> {
         let may_coincide = report.is_unknown && self.write.merge_options().update.is_some();
         self.check_overlap(may_coincide || !report.discarded.is_empty() || !report.coincided.is_empty())?;
         report.is_unknown |=
-            self.work.may_be_resent && !self.write.repeats_base() && report.discarded.is_empty();
+            self.work.standing.is_beyond_memory && !self.write.repeats_base() && report.discarded.is_empty();
         // What the other edit has done alike may yet turn out to be an abandoned attempt.
-        if self.work.is_behind || !report.coincided.is_empty() {
+        if self.work.standing.is_behind || !report.coincided.is_empty() {
             self.log_as_sent();
         }
         let (Change::Put { value, content_type, expires_at, .. }, Some(current)) =
