@@ -100,6 +100,8 @@ pub enum Exemption {
     ResolutionRacedDelete,
     /// retries.md, "Limits": clients have used two copies of an edit, so it takes the place of either.
     StoredTwice,
+    /// limitations.md, "Documents": an edit has reached a node before one that it builds on.
+    EditOvertook,
     /// limitations.md: the put that created a document was resent under another request id, after a delete.
     CreationResent,
     /// limitations.md, "Joins of documents": retries have crossed, and the join was reported as a guess.

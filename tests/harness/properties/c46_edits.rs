@@ -154,7 +154,8 @@ pub fn on_document(history: &History, shown: &Document, known: &DotSet) -> Check
     // An editor can bring an edit to a node before the edits on which it is based.
     let is_on_its_way = |edit: &EditId| {
         let is_known = |write: &Stored| write.edit == Some(*edit) && known.contains(write.dot);
-        ledger.unreceived.contains(edit) && !ledger.stored.iter().any(is_known)
+        Exemption::EditOvertook
+            .applies_if(ledger.unreceived.contains(edit) && !ledger.stored.iter().any(is_known))
     };
     // A table by edit id, because every edit of every base is looked up.
     let mut has = vec![false; history.ops.len() + 1];
@@ -237,6 +238,7 @@ pub fn at_end(history: &History, key: KeyIndex, shown: &[Document], live: &[Dot]
             }
             return violated("C46", format!("edit {edit} was acknowledged, and is not in {shown:?}"));
         }
+        // A removal leaves no value to find. `on_document` and C57 check that what it removed stays gone.
         let is_accounted_for = ledger.edits[&edit].removes
             || shown.iter().any(|document| document.shows(edit))
             || ledger.is_replaced(edit, is_present)

@@ -4,6 +4,7 @@
 //! client. A garbage-collected value is never written again. `c4_lattices` checks the deletes of lattices.
 
 use super::{Check, Final, c4_lattices, violated};
+use crate::exemptions::Exemption;
 use crate::history::{History, KeyIndex};
 use merganser_core::base::id::{Dot, Millis};
 use merganser_core::model::version::{DotSet, KeyState, Stamp, ancestors};
@@ -11,7 +12,9 @@ use merganser_core::model::version::{DotSet, KeyState, Stamp, ancestors};
 /// Returns whether a document's `put` was stored where an `edit` that it had seen had not arrived. It then has only its
 /// own change, and C46 checks that the join of the two keeps their order.
 pub fn has_overtaken(history: &History, put: Dot, edit: Dot) -> bool {
-    history.ledger.stored.iter().any(|stored| stored.dot == put && !stored.lineage.contains(edit))
+    let stored = history.ledger.stored.iter().find(|stored| stored.dot == put);
+    Exemption::EditOvertook
+        .applies_if(stored.is_some_and(|it| !it.lineage.contains(edit) && !it.found_writes.contains(&edit)))
 }
 
 pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
@@ -19,7 +22,10 @@ pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     for (dot, _) in siblings.visible() {
         let seen_by = history.superseders.get(dot).map_or(&[][..], Vec::as_slice);
         let has_overtaken = |later: Dot| match siblings.values().find(|(live, _)| *live == later) {
-            Some(put) if put.1.log.is_some() => !ancestors(put)[0].lineage.dots.contains(*dot),
+            // A new put is checked here before the ledger has it, and again when it is sent or read.
+            Some(put) if put.1.log.is_some() && history.ledger.stored.iter().all(|it| it.dot != later) => {
+                !ancestors(put)[0].lineage.dots.contains(*dot)
+            }
             _ => has_overtaken(history, later, *dot),
         };
         let mut known = seen_by.iter().filter(|later| siblings.seen().contains(**later));

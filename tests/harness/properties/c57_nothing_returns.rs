@@ -62,20 +62,22 @@ pub struct Stored {
     is_first_attempt: bool,
     /// The edits that the coordinator had acknowledged before the request began, and still had.
     found: BTreeSet<EditId>,
+    /// The same for writes.
+    pub found_writes: BTreeSet<Dot>,
 }
 
 impl Stored {
-    /// Describes a new write of `node`, which has the documents `held`.
+    /// Describes a new write of `node`, which has these documents and writes.
     pub fn new(
         history: &History,
         node: usize,
         dot: Dot,
         document: Document,
         lineage: DotSet,
-        held: &[Document],
+        (held, held_writes): &(Vec<Document>, DotSet),
     ) -> Stored {
         let (ledger, fact) = (&history.ledger, &history.dots[&dot]);
-        let (mut is_first_attempt, mut found) = (false, BTreeSet::new());
+        let (mut is_first_attempt, mut found, mut found_writes) = (false, BTreeSet::new(), BTreeSet::new());
         if let Some(request) = fact.op.map(|op| &history.ops[op]) {
             is_first_attempt =
                 request.retried_us.is_none() && ledger.stored.iter().all(|it| it.op != fact.op);
@@ -83,11 +85,22 @@ impl Stored {
                 if ack.at_us < request.begun_us && ack.holders.contains(&node) {
                     found
                         .extend(ledger.sent.get(&ack.op).filter(|edit| held.iter().any(|it| it.has(**edit))));
+                    found_writes.extend(Some(ack.dot).filter(|dot| held_writes.contains(*dot)));
                 }
             }
         }
         let edit = fact.op.and_then(|op| ledger.sent.get(&op).copied());
-        Stored { dot, edit, key: fact.key, op: fact.op, document, lineage, is_first_attempt, found }
+        Stored {
+            dot,
+            edit,
+            key: fact.key,
+            op: fact.op,
+            document,
+            lineage,
+            is_first_attempt,
+            found,
+            found_writes,
+        }
     }
 
     /// Returns the other writes of the same edit.
@@ -229,7 +242,9 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         // The edit that has replaced `old` may still be on its way, while an editor has brought this one.
         let is_missing = |id: &EditId| ledger.unreceived.contains(id) && !shown.has(*id);
         let mut missing = write.document.tally.keys().filter(|id| is_missing(id));
-        if missing.any(|id| ledger.edits[id].field == ledger.edits[&edit].field) {
+        if Exemption::EditOvertook
+            .applies_if(missing.any(|id| ledger.edits[id].field == ledger.edits[&edit].field))
+        {
             continue;
         }
         let is_unseen_copy = |copy: &Stored| {

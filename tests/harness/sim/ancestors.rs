@@ -9,7 +9,7 @@ use bytes::Bytes;
 use merganser_core::base::id::Dot;
 use merganser_core::model::plugin::{Base, PluginCall};
 use merganser_core::model::request::{Basis, GetReply, Operation};
-use merganser_core::model::version::{Context, KeyState};
+use merganser_core::model::version::{Context, DotSet, KeyState, Lineage};
 
 /// Returns the basis of the last attempt of a client's write.
 fn basis_of(attempts: &[Attempt], op: Option<OpIndex>) -> Option<&Basis> {
@@ -26,12 +26,14 @@ impl World {
         for entry in siblings.iter().filter(|(_, version)| version.ancestry.is_some()) {
             let is_replaced = |dot: &&Dot| **dot != entry.0 && siblings.seen().contains(**dot);
             for dot in history.inferred.iter().filter(is_replaced) {
-                self.descents.on_replaced(
-                    history,
-                    *dot,
-                    basis_of(&self.attempts, history.dots[dot].op),
-                    None,
-                )?;
+                // A round applies its writes one after another, so the earlier has the rest of the later one's lineage.
+                let mut lineage = Lineage::of_version(entry.0, &entry.1);
+                let is_of_round = dot.actor == entry.0.actor && *dot < entry.0 && lineage.dots.contains(*dot);
+                if is_of_round {
+                    lineage.dots = lineage.dots.minus(&DotSet::single(entry.0, dot.counter));
+                }
+                let basis = basis_of(&self.attempts, history.dots[dot].op);
+                self.descents.on_replaced(history, *dot, basis, is_of_round.then_some(&lineage))?;
             }
             let basis = basis_of(&self.attempts, history.dots[&entry.0].op);
             self.descents.on_version(history, key, entry, siblings.seen(), basis)?;

@@ -300,7 +300,7 @@ impl World {
     ) -> Result<Vec<Document>, Violation> {
         let values = reply.siblings.iter().filter_map(|sibling| sibling.content.as_deref());
         let shown: Vec<Document> = values.filter_map(Document::decode).collect();
-        // A sibling lacks the writes of the others.
+        // A sibling lacks the writes of the others, and was checked against its own when it was stored.
         let known = if shown.len() == 1 { context.seen.clone() } else { DotSet::new() };
         for document in &shown {
             c46_edits::on_document(&self.history, document, &known)?;
@@ -442,7 +442,7 @@ impl World {
                 *dot,
                 document.clone(),
                 lineage.clone(),
-                &self.stored_at(node, key).0,
+                &self.stored_at(node, key),
             );
             let ledger = &mut self.history.ledger;
             if let Some(edit) = stored.edit
