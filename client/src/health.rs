@@ -1,6 +1,12 @@
 //! Notices that a node hangs, and ends the attempts that wait for it. docs/decisions/failover.md gives the reasons.
 //!
 //! While an attempt has no reply, its node is probed with `Now`. A node that answers is only slow, and keeps the attempt.
+//!
+//! All attempts at a node share its probes. Probes go on while it hangs, so no request has to find out whether it is
+//! back. An attempt leaves only for a node that does not hang.
+//!
+//! A healthy node that misses `store_by_ms` answers `Late`, and the write is repeated there without that deadline. The
+//! first slow write after a quiet time is thus done twice, so the caller's timeout must have room for two attempts.
 
 use crate::{error::Error, link::Link};
 use merganser_proto::v1;

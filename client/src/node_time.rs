@@ -17,6 +17,9 @@ const FRESH_FOR: Duration = Duration::from_secs(30);
 const KNOWN_FOR: Duration = Duration::from_secs(300);
 
 /// A reading of a node's clock, and the local time at which it arrived.
+///
+/// `cancels_duplicate_operations` is one flag for all keyspaces, because a list would enlarge the reply to every probe.
+/// It is also false until the node has loaded an uploaded module, and a change shows only in the next reading.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeTime {
     reading: v1::Moment,

@@ -1,5 +1,9 @@
 //! Remembers the dots of a client's operations. Its later operations name them, so that a removal takes the client's own
 //! additions even at a node that has yet to receive them.
+//!
+//! Unlike contexts, dots can be combined by the client, and survive a rotation of the signing key. They need no
+//! signature, because they affect only a value that the caller may write anyway. A dot also stands for its actor's
+//! earlier writes to the key by other clients. An addition that ended as uncertain is not named.
 
 use bytes::Bytes;
 use merganser_proto::v1::Dot;

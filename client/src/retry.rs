@@ -10,6 +10,10 @@
 //! 3. Once an attempt has had an unknown outcome, the write is reported as uncertain, however later attempts
 //!    fail ([`WriteAttempts`]).
 //! 4. After an attempt that ran out of time while the plugin was at work, the same node gets all the remaining time.
+//!
+//! If the replicas are only slow, rule 2 can give a write a dot at each node that it tries. The node's own advice stays
+//! `same_node`, which is safe for callers that do not read `Now`. Under rule 4, a get whose plugin hangs returns its
+//! siblings only after the whole timeout.
 
 use crate::{context::Context, error::Error, uncertain::Uncertain};
 use std::time::Duration;

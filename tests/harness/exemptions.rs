@@ -92,7 +92,8 @@ pub enum Exemption {
     MarkCollected,
     /// P4: an addition to a set was stored twice, and its retry did not say that it was one.
     AdditionRetryUnmarked,
-    /// operations-once.md, "Limits": an unmarked retry and its first attempt were both folded before they met.
+    /// decisions/retries.md, "Limits of replicated types": an unmarked retry and its first attempt were both folded
+    /// before they met.
     CountRetryUnmarked,
     /// plugins.md, "Built-in plugins": a removal is refused, because its context cannot tell what it saw.
     RemovalUndecidable,

@@ -1,4 +1,7 @@
 //! Decodes an [`Error`] from a gRPC status, or from a `Problem` in status details, a batch or a pipeline.
+//!
+//! The next step depends on an error's typed detail and cause. Where a library reports a fact only as text, a change of
+//! that text may turn a certain failure into an uncertain one, but never the reverse.
 
 use super::types::Error;
 use crate::{

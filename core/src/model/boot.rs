@@ -109,6 +109,7 @@ pub struct Identity {
     /// Whether this disk replaced another and has not yet been proven equal to the other replicas (R17).
     pub rebuilding: bool,
     /// The highest ballot of any atomic key that was garbage collected here. The node votes only above it (R24).
+    /// Collection already syncs this record before it removes anything, so the floor needs no write of its own.
     pub ballot_floor: Ballot,
     /// The time of the latest write of any key that the node has agreed to remove (R19).
     pub last_removed: Option<Millis>,

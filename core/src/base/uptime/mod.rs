@@ -12,6 +12,8 @@
 //! that clock lags by at least the message delay, so the deadline errs on the early side. Behind a load
 //! balancer, another member may receive the request, and converts the deadline (see `other_boots`).
 //!
+//! A client's first write to a node costs an extra round trip, in which it reads that clock.
+//!
 //! The server supplies the uptime from a clock that is never set and that keeps running while the process is
 //! paused.
 

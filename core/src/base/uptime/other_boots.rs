@@ -2,6 +2,9 @@
 //!
 //! If this node asks at its uptime 500, and a member answers with its uptime 9,000, then the member's 12,000 is not
 //! before this node's 3,500. However long the answer took, a converted deadline errs on the early side.
+//!
+//! A clock for each connection would not help behind a proxy that balances single calls. Deadlines for several clocks
+//! would cover a node that knows only some of them, but would enlarge every write.
 
 use super::{DRIFT_ONE_IN, REPORT_VALID_MS, Uptime};
 use std::collections::BTreeMap;

@@ -4,6 +4,10 @@
 //! have waited in a socket since the pause began, and its sender may have given up and written something newer elsewhere. The node
 //! cannot tell such a request from a fresh one, so it treats all requests as that old until it has had time to read its backlog.
 //! `docs/decisions/retries.md` gives the reasons and the limits.
+//!
+//! This needs nothing from the connection, so it also covers batches, pipelines and connections that were opened during
+//! the pause. An HTTP/2 ping after each pause would be more exact. But hyper offers no pings to a service, and does not
+//! say whether a message came before or after the answer. A proxy may also answer pings itself.
 
 use super::Uptime;
 use std::collections::VecDeque;

@@ -1,6 +1,9 @@
 //! Notices members that hang, seconds before the failure detector marks them down.
 //!
 //! So short a silence proves little. It only decides which replica is asked first, and never excludes one.
+//!
+//! A retry could instead name the node to avoid, but a client knows only addresses, and that would not help HTTP or
+//! generated stubs. A pause of half a second can give a key two coordinators for a moment, as any failure can.
 
 use super::Membership;
 use crate::base::id::{Millis, NodeId};

@@ -2,6 +2,8 @@
 //!
 //! A proposer may still count a vote that this node has lost. No other replica need know of that vote yet, so a
 //! comparison with them would not bring it back. Under a new plan they refuse the rest of that round.
+//!
+//! The scrub does the same before it rewrites an unreadable range.
 
 use super::MetadataService;
 use super::catalog_edits::change_request::{ChangeRequest, Plan};

@@ -2,6 +2,9 @@
 //!
 //! A layout lists all members, but a decree changes few of them. The delta compares encoded bytes, so it needs
 //! no code for any field. Only messages hold deltas: votes, digests and disks use the whole decree.
+//!
+//! A layout also goes to all members, so without deltas each phase of a change would cost the square of their number.
+//! In return, a member that has missed a phase may get the whole metadata from each of the others.
 
 use super::{Decree, Head, Layout};
 use crate::base::delta;

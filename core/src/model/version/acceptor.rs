@@ -12,6 +12,7 @@ use crate::base::id::{ActorId, Dot, Millis};
 use crate::base::ring::PlanVersion;
 
 /// How many recent writes a key remembers.
+/// Each takes about 35 bytes.
 pub const HISTORY_MAX: usize = 32;
 /// How many writes a key remembers however old they are, for a client that retries after a crash.
 const HISTORY_MIN: usize = 8;
@@ -25,6 +26,7 @@ pub(crate) const UNFINISHED_MS: u64 = 2_000;
 /// Orders the rounds of a key. A write's *revision* is the ballot of the round that introduced it.
 ///
 /// A ballot names no proposer. A replica promises each ballot only once, so at most one proposer gets a majority.
+/// That keeps the fencing token at 16 bytes. In return, a proposer whose vote was lost must take a new ballot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ballot {
     /// The metadata generation and the plan under which the round ran, or 0 for a key from a backup.

@@ -8,6 +8,8 @@
 //! known to be chosen. It is then replicated like any other state, and its own Paxos state closes the open one.
 //! A closed state is therefore only ever found together with versions that include its proposal.
 //!
+//! The Merkle trees cover the ballots, but reads compare only the versions, so a vote causes no read repair.
+//!
 //! See `docs/decisions/checked-writes.md`.
 
 use super::acceptor::{History, UNFINISHED_MS};
@@ -77,6 +79,7 @@ impl Consensus {
 ///
 /// Each term is an actor of its own, whichever nodes propose in it. A node's actor would not do: its next merged write
 /// claims all of its earlier dots, and would thereby replace a proposal that is still open.
+/// A context thus grows with the number of plans, however many nodes propose, and GC retires the actors of past terms.
 #[derive(Clone, Copy)]
 pub struct CheckedDots(u64);
 

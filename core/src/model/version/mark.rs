@@ -10,6 +10,9 @@
 //!
 //! The hashes are unkeyed XXH3, because a client that makes two of its requests collide harms only itself.
 //! The id itself is not stored, because a lookup always supplies it.
+//!
+//! The fingerprint covers the request's kind, value and content type. About one in 2^31 different requests with a
+//! reused id passes for a retry.
 
 use crate::base::id::RequestId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};

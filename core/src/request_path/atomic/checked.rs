@@ -8,6 +8,11 @@
 //!
 //! The lower path is taken if this node still owns a run of ballots, or if all conditions fail on its copy. It falls back
 //! to the upper one as soon as a replica differs. A round carries all waiting writes, and `writes` evaluates them.
+//!
+//! The owner of a run needs no `Prepare`, because each acceptance is also the promise for its next ballot. Runs are
+//! kept in memory, so a restart makes it prepare again. It sends the digest of its versions with `Accept`, and a
+//! replica with other versions refuses, because the check has missed a merged write. The proposer votes last, so any
+//! acceptance shows that two replicas had the same versions. That is enough only where two replicas are a majority.
 
 use super::round::{Round, Stage, current_term};
 use super::tally::{Majority, Tally};

@@ -1,4 +1,7 @@
 //! What a request does to the state of an atomic key, and the reply that it gets once that state is chosen.
+//!
+//! Only the request can say that it is a retry. If every write with a request id counted as a possible one, an `update`
+//! that is far behind would end as `Uncertain` instead of reading again.
 
 use super::waiting::{Condition, Intent, Waiting, Write};
 use crate::base::id::Millis;

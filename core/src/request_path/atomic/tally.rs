@@ -2,6 +2,9 @@
 //!
 //! A phase needs a majority of the key's primaries in all datacenters together. While the key moves, it needs one
 //! of the old primaries and one of the new.
+//!
+//! `Read` and `Prepare` go to a majority first. With three copies, that saves a message for each get and a sync for
+//! each write.
 
 use crate::base::id::{NodeId, OpId};
 use crate::base::mutant::mutant;

@@ -1,6 +1,9 @@
 //! Notices proposals of checked writes that stay open, because their proposer has failed.
 //!
 //! Such a write would otherwise take effect with the key's next checked write, however much later that comes.
+//!
+//! After a restart, the walk of tombstone GC finds an open proposal instead. Until it is closed, the key is not
+//! collected, and none of its actors is retired.
 
 use super::{Action, Replica};
 use crate::base::id::Millis;

@@ -2,6 +2,16 @@
 //!
 //! A key lists only its latest requests, and none once it is collected. So a retry that is not listed counts as new only
 //! if the key's memory reaches back to when the first attempt was sent. See `docs/decisions/retries.md`.
+//!
+//! A coordinator may have been away, so it first reads R primaries if it can. How far the memory reaches depends on the
+//! policy. A full list of replaced marks reaches back to its eighth newest. An edit log records when it began, and the
+//! time of the newest id that it has dropped. A lattice recognizes a write while that is in its value, so it keeps the
+//! time of its last delete, and `milestones` bounds how many ids a replicated type has dropped. A collected key leaves
+//! only a GC marker, which a restart loses, so the identity record keeps the time of the latest removed write.
+//!
+//! An `lww` key lists nothing, so the timestamp must order the retry. If the key's last write falls between the bounds
+//! on when the first attempt was sent, neither order is known. A blind retry can also lose to a slightly earlier write
+//! from a node whose clock is ahead.
 
 use super::{Change, Write};
 use crate::base::id::Millis;

@@ -31,6 +31,8 @@ impl KeyspacesService {
 
     /// Parses a policy, in any letter case: `siblings`, `lww`, `atomic`, `resolver:<plugin>`, `lattice:<plugin>`, or a
     /// plugin's name. The name of its world may also precede a plugin.
+    ///
+    /// The built-in names take precedence, so a plugin that is named `atomic` or `lww` needs its prefix.
     pub(super) async fn policy(&self, text: &str) -> Result<Policy, Status> {
         let lower = text.to_ascii_lowercase();
         let unknown = || {

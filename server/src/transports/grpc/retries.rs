@@ -1,4 +1,17 @@
 //! Recognizes the retries that gRPC libraries make by themselves (gRFC A6), from the headers of a call.
+//!
+//! Such a retry has the bytes of its first attempt, so it cannot set `retry_of_ms_ago`. All attempts share the call's
+//! deadline, so the age is the call's whole timeout less the time that is left. `timeout_ms` cannot serve for that,
+//! because it limits one attempt. The node never guesses an age: too low a one could apply a write twice, and too high
+//! a one would make an `lww` write lose to its predecessor. Nor can it derive a request id from the bytes, because two
+//! increments look alike.
+//!
+//! The program sees only the last attempt, and would take its refusal for proof that nothing was written. A refused
+//! retry therefore gets the code and the detail of `Uncertain`, even if all earlier attempts were refused too.
+//!
+//! The first pauses in `proto/service-config.json` are short, because several partitioned nodes may refuse a put in a
+//! row. If that took a second, other writers would change a busy key during every round of an update. gRPC has no
+//! timeout for one attempt, so a node that hangs uses up the whole deadline.
 
 use super::deadline;
 use crate::services::kv::retries::{RetryAge, of_all_attempts};

@@ -267,6 +267,8 @@ impl Membership {
 
     /// Like [`Membership::wall_time`], but uses the fastest known clock while it is unknown which one is wrong. It suits
     /// a period that had better end late than early.
+    ///
+    /// An example is the time for which a dropped keyspace can be restored.
     pub(crate) fn latest_wall_time(&self, now: Millis) -> Millis {
         if !self.knows_too_few_clocks() {
             return self.wall_time(now);

@@ -14,6 +14,10 @@
 //! observations of the clock. A node that was paused, or whose clock jumped, therefore does not count that
 //! time as its peers' silence. Instead it lowers its own health, and is slower to mark others down for a
 //! while.
+//!
+//! The price of this tolerance is that a silent crash is detected after eighteen lost heartbeats. A closed connection
+//! makes a member suspect at once. Long absence is counted in local time too, and stored on disk, so a clock that is
+//! set to next year forgets no member.
 
 use crate::base::id::Millis;
 use crate::model::presence::MemberState;

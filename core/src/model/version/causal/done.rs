@@ -18,6 +18,8 @@ pub(crate) const RETRY_WINDOW_MS: u64 = 60_000;
 pub const DONE_USUAL: usize = 8;
 
 /// How many it remembers while a node that was cut off may return with another attempt.
+/// Writes on one side of a network partition could otherwise evict a mark before it meets the attempt that it cancels.
+/// Each mark takes 27 to 35 bytes, so always keeping this many would add 800 bytes to every write of a hot key.
 pub(crate) const DONE_MAX: usize = 32;
 
 /// A completed request. Entries are ordered by time.

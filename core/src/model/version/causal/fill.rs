@@ -9,6 +9,8 @@
 //! A dot that a replica has seen but does not hold as live is permanently dead, because some write superseded
 //! it. Adding it to a context supersedes nothing more. The gaps in a long context are therefore filled with
 //! dead dots, which bounds its size however long two clients interleave their puts.
+//!
+//! The context of a document with an edit log is never filled, because a delete would count the added edits as seen.
 
 use crate::base::id::Dot;
 use crate::model::version::{DotSet, FIRST_ATTEMPTS, Siblings};

@@ -7,6 +7,9 @@
 //! The key's list of replaced requests shows that, but is short. So a retry also adds dots to its context that are
 //! derived from the request's mark, one for each rank below its own. They last through any number of writes. See
 //! `docs/decisions/retries.md`.
+//!
+//! Those dots form one span, which adds about 20 bytes to the key's context. A dropped attempt's dot stays in the
+//! context, so replicas converge even if some have forgotten its mark.
 
 use crate::base::id::{ActorId, Dot, Millis};
 use crate::model::version::causal::done::RETRY_WINDOW_MS;
