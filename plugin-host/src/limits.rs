@@ -4,6 +4,9 @@
 //! only on the input size and on the plugin's *budget*, a multiplier that the plugin declares or the keyspace
 //! sets. The CPU time limit is a local safeguard and may differ between nodes. Exceeding it is a failure
 //! like any other (R7), never a different answer.
+//!
+//! A budget is declared, because one that was measured at upload would depend on the samples and the node. If the
+//! amounts for one unit of budget ever change, they must become part of the policy epoch.
 
 use std::time::Duration;
 

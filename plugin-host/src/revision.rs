@@ -5,6 +5,9 @@
 //! and `resolve` are equal in both revisions, so the types are read from the metadata that `wit-bindgen` embeds.
 //!
 //! The metadata is only validated and compared. It is never decoded into WIT, which recurses without a bound.
+//!
+//! A resolver or lattice without metadata runs as the first revision, because refusing it would break stored
+//! plugins.
 
 use wasmparser::component_types::{ComponentEntityType, ComponentInstanceTypeId};
 use wasmparser::types::Types;

@@ -1,4 +1,4 @@
-//! Byte deltas, which describe a value by its differences from an earlier one (docs/decisions/deltas.md).
+//! Byte deltas, which describe a value by its differences from an earlier one (docs/decisions/lattices.md).
 //!
 //! ```text
 //!   delta  length of the result │ instructions: literal length, literal, copy length, copy offset?
@@ -9,6 +9,13 @@
 //!
 //! Many writes compute a delta. The encoder therefore only looks for matches between the common prefix and
 //! suffix, and skips ahead faster while it finds none.
+//!
+//! The encoder finds only short matches in a value that repeats a few short strings, such as a long list of
+//! booleans. Such a value gets a larger delta if its length changes in several places.
+//!
+//! The alternative is zstd with the source as its prefix. But that indexes the whole prefix for each call, and must
+//! compress an unrelated value before it is known to be unrelated. Clients would also need a zstd library with that
+//! feature, whereas this decoder takes twenty lines.
 
 use crate::wire::{Writer, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};

@@ -1,4 +1,7 @@
 //! Bodies that the log shares with the caller, so that one compression or one delta serves all replicas of a value.
+//!
+//! A delta takes time that is linear in the value, and a write to three replicas has two links and three logs.
+//! Whoever has the same buffer as its base reuses the delta, so a replica logs the one that it received.
 
 use std::sync::{Arc, OnceLock};
 

@@ -15,7 +15,8 @@ pub(crate) struct Attempt {
     pub(crate) fingerprint: u64,
     /// Distinguishes a retry from a different request with the same id. Except in an update, it is the fingerprint.
     pub(crate) identity: u64,
-    /// Whether the client may have sent the write before, at a known time or not.
+    /// Whether the client may have sent the write before, at a known time or not. A caller with a saved id cannot tell
+    /// which attempt is its first. Marking that one too only costs space, whereas an unmarked retry could count twice.
     pub(crate) may_be_retry: bool,
     retry_of_ms_ago: Option<u64>,
 }

@@ -8,6 +8,9 @@
 //! A marker is written before a plugin is compiled and first run, and removed afterwards whatever the result.
 //! If a marker records two attempts, the node crashed during both and does not try again. A node that stops
 //! does not wait for compilations, so it removes their markers with `Cache::close`.
+//!
+//! A marker cannot tell which of several concurrent loads caused a crash, so it may blame the wrong plugin. An
+//! operator deletes `compiling-HASH` to try again.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -9,6 +9,9 @@
 //! The uploader controls how expensive compilation is, so a node runs it in a child process of its own
 //! program, which the operating system kills at a memory or CPU limit. The result is the output of
 //! `Engine::precompile_component`, or a typed error. No plugin code runs here.
+//!
+//! The child is not confined by seccomp. A program that embeds a node compiles in its own process, without these
+//! limits.
 
 mod allowance;
 mod cache;

@@ -1,4 +1,10 @@
 //! Fills the disk cache ahead of a plugin's first use.
+//!
+//! Compiling Automerge takes over ten seconds of CPU, once for each release. Shipping native code instead would
+//! build the compiler twice, and could not use the features of the node's processor.
+//!
+//! A load never waits for this work, so a plugin that is needed early may be compiled twice. A node also compiles
+//! plugins that it may never use, and a low priority does not save a container's CPU quota.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;

@@ -2,6 +2,9 @@
 //!
 //! The settings are JSON in a custom section at the end of the module. They therefore reach the cluster's check
 //! from any client and in any language.
+//!
+//! A function of the plugin interface would need code in each SDK, and a field of the upload would need it in each
+//! client.
 
 use serde::{Deserialize, Serialize};
 use wasm_encoder::{CustomSection, Section as _};

@@ -2,6 +2,13 @@
 //!
 //! A delta's *base* is its key's latest body of at least [`BASE_BYTES_MIN`] bytes in the same log, unless the key
 //! was removed since. The writer and all readers follow that rule, and a checksum proves that they agree.
+//!
+//! Each log stands alone, because older logs are recycled. Bases follow the log and not the memtable, which folds
+//! and drops merge operands.
+//!
+//! The saving shrinks as logs rotate more often. The memtable holds these bodies raw, so a hot key counts about
+//! twice, and keys that do not fit twice into `storage.memtable_mb` together gain little. Hints and added siblings
+//! are merge operands, of which it holds up to 32 raw ones for each key, so two or three such keys of 1 MB fill it.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -45,6 +45,9 @@ pub const PLUGINS_MAX: usize = 1_000;
 /// compiled code.
 pub const PLUGIN_BYTES_MAX: u64 = 128 << 20;
 /// Maximum number of former modules that a keyspace keeps for rollback.
+///
+/// The receipt of a stored resolution names its module but does not keep it, because each removal would then have
+/// to read all keys. A removed plugin's name leaves about a hundred bytes in the metadata for good.
 pub const FORMER_PLUGINS_MAX: usize = 4;
 /// Maximum size of the encoded metadata in bytes. It must fit one disk record and one peer message.
 pub const CATALOG_BYTES_MAX: usize = 32 << 20;

@@ -3,6 +3,10 @@
 //! A write-back waits until its entry is complete, and is dropped if that fails (R21). In a keyspace that merges at
 //! write, so does a put or a get that would discard an edit, which then stays a sibling. Other resolutions that are
 //! only shown to a reader are logged in the background, and counted as a miss if that fails.
+//!
+//! Reads log too, because a client that saves an edit of the resolved value replaces the siblings before any
+//! write-back. A get of a document waits for its entry, because its reader's next put may reach a node that lacks
+//! the siblings, and so can log nothing. A put waits so that its reply can name the entry.
 
 use super::{Action, Coordinator};
 use crate::cluster::view;

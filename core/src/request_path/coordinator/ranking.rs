@@ -1,4 +1,7 @@
 //! Chooses the node that coordinates a request, in every policy.
+//!
+//! A node that lacks the keyspace's plugin is the last choice among healthy ones. It can still be chosen, because it
+//! may be the only one that a client can reach.
 
 use crate::base::id::{Millis, NodeId};
 use crate::base::uptime::Uptime;

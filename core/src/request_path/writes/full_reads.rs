@@ -6,6 +6,8 @@
 //!
 //! The fallback replicas are read before the primaries. A hint is dropped only once its primary has it, so it cannot
 //! slip between the two steps.
+//!
+//! No id expires while a primary or fallback replica of its key is down.
 
 use crate::base::id::{Dot, Millis, NodeId, OpId};
 use crate::base::ring::PlanVersion;

@@ -13,6 +13,8 @@
 //! coordinator the key is checkpointed again, which costs a write and loses nothing. A failed checkpoint is
 //! retried with exponential backoff. `writes/flows/lattice` performs the write, and
 //! `docs/decisions/lattice-retirement.md` explains why it is needed.
+//!
+//! A key with unmerged or quarantined operands, or with no live value, waits.
 
 use super::{Action, GcView, TombstoneGc, to_retire};
 use crate::base::counters::Counters;

@@ -1,4 +1,6 @@
 //! The bases of one direction of a link, whose memory is charged to the node's pool.
+//!
+//! Bases are copies, because a slice would keep its whole frame in memory.
 
 use super::pool::Pool;
 use super::{Parts, STATE_BYTES_MIN, Subject};

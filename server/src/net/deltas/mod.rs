@@ -2,6 +2,12 @@
 //! direction of its link (docs/decisions/deltas.md).
 //!
 //! A connection delivers frames in order, so its ends agree on the bases without acknowledgements.
+//!
+//! Deltas apply to encoded messages, so one mechanism covers replication, relays, hints, atomic rounds, read
+//! replies and forwarded requests.
+//!
+//! Nothing shows whether a new value will be edited, so it becomes a base on *trial*. Trials that lead to no delta
+//! are rate-limited, so among many unrelated values of its own size, a key may wait long for one.
 
 mod bases;
 #[cfg(test)]

@@ -1,4 +1,6 @@
 //! The limits that all links of a node share: memory for bases, and the rate of trials.
+//!
+//! Memory follows demand, because equal shares for 140 peers would be too small for one document.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -2,6 +2,8 @@
 //!
 //! A member of this release answers a hello with its own. Any other answer comes from an earlier release. A member that
 //! does not answer may be dead, and must not block the upgrade; if it runs after all, the handshake refuses it.
+//!
+//! The node asks before it changes a file, so an operator who rolls by mistake can restart the earlier release.
 
 use super::handshake::{self, Credentials, NONCE_BYTES};
 use super::wire::HANDSHAKE_FRAME_BYTES_MAX;

@@ -2,6 +2,10 @@
 //!
 //! The log does not serve them anyway, unless their own answer had deleted the key. Removal ends those too, and frees
 //! the values. Keys are handled in batches, and one scan finds that a log is empty.
+//!
+//! If a delete replaced several versions, a reader may still be logging them, so the scan is repeated. A marker for
+//! each delete would close that race too, but would add a write to every delete and keep it for as long as an
+//! entry.
 
 use super::keyspace::unexpected;
 use super::log::{self, Rows};

@@ -1,4 +1,13 @@
 //! `Kv.Rewrite`, which needs only CPU time and so never reaches the event loop.
+//!
+//! A rewrite is a call of its own, and not a field of the put, for three reasons:
+//!
+//! - The client knows the bytes that it puts, so retries and bases work as for any put.
+//! - It needs no state, so it serves every policy, and siblings too.
+//! - A node that lacks it refuses the call, whereas it would ignore a field and store the lossy encoding.
+//!
+//! That costs an update one more round trip, unless the stored text equals the client's encoding. The Rust client
+//! links the same code, and makes no call.
 
 use crate::node::resolve::patch::rejection;
 use crate::services::messages::problem;

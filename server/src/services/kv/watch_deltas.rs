@@ -1,6 +1,10 @@
 //! Replaces the large item of a watch's reply with a delta (docs/decisions/deltas.md).
 //!
 //! One thread owns the bases and does all hashing and encoding, because services may share the event loop's thread.
+//!
+//! A delta covers the encoded item, so siblings, contexts and the answers to queries need no rules of their own.
+//! Clients keep the bytes as they arrived, because protobuf libraries may encode one message differently. The node
+//! still reads the whole key for each watcher.
 
 use super::watch_bases::Bases;
 use bytes::Bytes;

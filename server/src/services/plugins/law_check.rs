@@ -3,6 +3,8 @@
 //! The check runs on a low-priority thread. The cases depend only on the module, and are the
 //! first of those that `merganser plugin check` tries. A busy node tries fewer of them, so load can make the
 //! outcome incomplete but never failed.
+//!
+//! A plugin that fails is still stored, so that its report can be read and an operator can attach it anyway.
 
 use super::RETRY_AFTER_MS;
 use crate::base::niceness;

@@ -4,6 +4,12 @@
 //! that the other lacks. After `migrate`, they have the same head but their own catalogs. Each node therefore
 //! proposes one decree with its entries, and the later revision of an entry wins, as it did under gossip.
 //! Once all nodes have done so, their metadata is equal. See `docs/decisions/migration.md`.
+//!
+//! The head is computed from the members alone. One that depended on the catalog would fork the log, or let one
+//! node's catalog replace another's.
+//!
+//! Only migrated disks vote on the first decree, because an empty one may have replaced a disk that has voted. If
+//! half of the voters have lost theirs, an operator must recover the log.
 
 use super::change_request::Plan;
 use super::conflict_logs::start_conflict_log;

@@ -4,6 +4,13 @@
 //!   so there is no member to wait for.
 //! - A keyspace whose built-in module has been replaced gets the newest one that all nodes have. Finalizing an upgrade
 //!   does the same.
+//!
+//! The decree keeps the keys that verify saved contexts. Until it is chosen, a node acts on the previous release's
+//! protocol even if its catalog names an older one. That is safe, because it connects to no node that does
+//! otherwise.
+//!
+//! The program knows replaced built-in modules only by their hashes. It embeds those of the previous release,
+//! because the nodes of that release have no newer ones.
 
 use super::change_request::Plan;
 use super::cluster_settings::common_protocol;

@@ -3,6 +3,13 @@
 //! A causal context cannot serve as a lineage, because it may also cover dead writes that its client never saw
 //! (see `fill`). The common ancestor of two values is the value whose lineage equals the intersection of
 //! theirs. See `docs/decisions/ancestors.md`.
+//!
+//! An *era* stands for history that a lineage does not list: a lineage that grew too long, or the unknown history
+//! of a version from before its keyspace kept ancestors. A client that resolves siblings of different eras begins
+//! one too. Its value may hold edits that its lineage does not list. An automatic merge could bring those back
+//! after their removal, so a client must resolve the next conflict as well.
+//!
+//! Lineages are independent of contexts, so the retirement of actors needs no new era.
 
 use crate::base::id::Dot;
 use crate::base::wire::{Malformed, Reader};
@@ -12,6 +19,9 @@ use crate::model::version::{DotSet, Siblings, Version, squeezed};
 use bytes::{BufMut, BytesMut};
 
 /// A lineage with more spans than this is replaced by a new era when it is given to a client.
+///
+/// This higher limit is for a document without an edit log. Its lineage also grows with each crash of a
+/// coordinator, and so would tend to reach the lower limit during a failure.
 pub(in crate::model::version) const LINEAGE_SPANS_MAX: usize = 256;
 /// A lineage with more spans than this is replaced too, unless a version defers that.
 const LONG_SPANS: usize = 64;

@@ -6,7 +6,23 @@
 //!
 //! A merge of states cannot drop such a version, because whether it is redundant depends on its siblings, and the
 //! result would depend on the order of merges. It stays until a write replaces it. Everything that interprets a state
-//! uses [`Siblings::visible`] instead. See `docs/decisions/ancestors.md`.
+//! uses [`Siblings::visible`] instead. See `docs/decisions/merges.md`.
+//!
+//! Apart from the special cases that the functions below explain, each write of a redundant version is one of these:
+//!
+//! - A write that a sibling's lineage has too. A delete counts as a sibling.
+//! - An attempt that the key's context covers, because a retry has replaced it.
+//! - An attempt of a request that a sibling's lineage has too. This needs no `retry_of_ms_ago`, and also hides a
+//!   retry whose first attempt was read and deleted elsewhere.
+//! - A write-back.
+//! - Under update-wins, a delete that has been replaced, or a write that it had seen.
+//! - A write of a value that was deleted and collected.
+//!
+//! A version that is itself a write-back is compared only with deletes. So a key stays deleted if one side of a
+//! network partition deletes two siblings while the other stores their join.
+//!
+//! A version that also has another client's edit stays visible. Its merge then needs a base that contains the
+//! retried edit, so that this is not applied twice.
 
 use crate::base::id::Dot;
 use crate::model::version::{DotSet, Lineage, RequestMark, SeenRequests, Siblings, Version, WriteKind};

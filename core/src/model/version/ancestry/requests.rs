@@ -8,6 +8,9 @@
 //!
 //! The list is in the record's head, because counts, scans and garbage collection read no more. Unlike the list of
 //! edits, it therefore is short, and a delete has one too.
+//!
+//! The list starts afresh once the key has gone unwritten for a minute, if all primaries have been connected for an
+//! hour.
 
 use crate::base::id::{ActorId, Dot, RequestId};
 use crate::base::wire::{Fields, VARINT_BYTES_MAX, take_array, take_varint};

@@ -3,6 +3,8 @@
 //! A write creates the key if its client saw no value, or if that value has ended. Any other write takes the time from its
 //! context, or from the value that it is merged into, so a coordinator that has missed a delete does not matter.
 //! Concurrent creations make one key, which has the earliest of their times. An entry of the conflict log names that time.
+//!
+//! Only keyspaces with a conflict log record the time. It adds 6 bytes to a version, and 11 to a context.
 
 use crate::base::id::Millis;
 use crate::model::version::KeyState;

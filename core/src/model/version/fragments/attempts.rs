@@ -4,6 +4,10 @@
 //! seen one of them must remove the other too, or that would bring the value back. See `docs/decisions/lattices.md`.
 //!
 //! The list is not part of a state's digest. Its only effect on a merge is to add dots to `removed`, which is.
+//!
+//! The list also lets any coordinator recognize a retry. It travels with every copy of the state, and an entry
+//! takes about 11 bytes, or 17 with a deadline. A busy key thus grows by 0.7 KB for each actor, and by 11 KB if all
+//! its writes have saved ids.
 
 use super::{Fragments, Milestone, milestones};
 use crate::base::id::{Dot, Millis};

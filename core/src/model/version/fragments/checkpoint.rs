@@ -9,6 +9,11 @@
 //!
 //! Until the dead actors are removed, a delete that has seen everything but `o` counts as having seen the
 //! whole value, on every replica. Tombstone GC determines when all replicas hold the checkpoint.
+//!
+//! Once the dead actors are removed, GC markers let such a delete succeed for as long as they last. Deletes that
+//! were stored apart from the value, as across a network partition, add up: `o` counts as removed once they have
+//! together seen the d's. Until then, the key lists the retired dots that they saw among its attempts, where they
+//! lengthen no context.
 
 use crate::base::id::{ActorId, Dot};
 use crate::model::version::{DotSet, Fragment, FragmentValue, Fragments, KeyState, Siblings, Stamp};

@@ -4,6 +4,12 @@
 //! return. Clocks differ, so a fragment has expired once the local clock *or the state's timestamp* has reached its
 //! deadline. A write that found a value expired has such a timestamp, and every replica that receives the write
 //! therefore treats that value as expired too.
+//!
+//! A TTL counts from the later of the clock and that timestamp, so a timestamp from the future never makes a new
+//! value expire at once. A checkpoint inherits its value's deadline.
+//!
+//! A state's digest includes the claim and deadline of each expiring fragment. One replica may have joined a
+//! fragment in time while it expired on another, and repair must notice that they now show different values.
 
 use super::{Fragment, Fragments};
 use crate::base::id::Millis;

@@ -8,6 +8,9 @@
 //! A verdict applies to the policy epoch in which it was given. In a later epoch, with another module or
 //! configuration, a quarantined operand is validated again. Verdicts are therefore ordered, first by epoch
 //! and then by strictness, and a merge keeps the greater one, which makes it a join.
+//!
+//! An import from a backup validates nothing, because the restore compares its result with the backup. The first
+//! get or query does, and that query can still fail as `Unresolved`.
 
 /// The longest quarantine reason that a state stores, in bytes.
 pub const REASON_BYTES_MAX: usize = 160;

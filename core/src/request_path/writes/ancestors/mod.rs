@@ -10,6 +10,10 @@
 //! 4. The newest values.
 //! 5. The first values from after a primary was last heard. Their clients may have retried them on its side.
 //!
+//! For example, node c is cut off at version 10, and the others go on to version 60. Their newest values are 44 to
+//! 59, but c's edits descend from 10. Waiting for the failure detector would take seconds, in which a busy key has
+//! already dropped version 10. In a healthy cluster, groups 3 and 4 largely coincide, and so cost little.
+//!
 //! A put never waits or fails for lack of an ancestor. A document has an edit log instead, once its cluster's upgrade
 //! is finalized.
 

@@ -3,6 +3,10 @@
 //! A coordinator that is cut off would otherwise store attempts that it cannot replicate, while their clients retry
 //! elsewhere. It probes every node that could acknowledge the write, and any reply counts, even a refusal or a late
 //! reply to another read. So the probe asks for no more than the write needs anyway.
+//!
+//! An operation needs W answers, but at most R. Otherwise an operation at `ALL` would cost another round trip in a
+//! healthy cluster, perhaps between datacenters. So nothing is held back if R or W is 1, and puts never are. A link
+//! can also still fail between the read and the write.
 
 use super::{Action, Pending, Step, Write, Writes};
 use crate::base::id::{NodeId, OpId};
