@@ -1,8 +1,13 @@
-//! Limits how many requests run at once. `docs/decisions/pipelining.md` gives the reasons.
+//! Limits how many requests run at once. `docs/decisions/storage.md` gives the reasons.
 //!
 //! A caller can stop polling its requests, as `buffered` does while the body of its loop makes another call. If those
 //! requests held all slots, that call would wait in vain. So only half of the slots go to requests that their callers
 //! poll, and all other requests run as tasks.
+//!
+//! The default timeout starts with a request's turn. If the wait counted, the end of a long burst would fail on a
+//! healthy cluster. Waiting requests give up together when the queue has stalled, so that an outage does not cost
+//! one timeout for every 256 of them. A timeout that the program has set includes the wait, because the program
+//! relies on it.
 
 use crate::{error::Error, reply_sizes::ReplySizes, retry::is_retryable};
 use parking_lot::Mutex;

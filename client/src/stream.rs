@@ -7,6 +7,9 @@
 //! ```
 //!
 //! Requests are sent only once the node has answered a probe, so a refused stream leaves none uncertain.
+//!
+//! The node learns that a request was cancelled only when the others on its stream have ended. As with a unary
+//! call, a write may be applied until its `until`.
 
 use crate::{error::Error, token::Channel};
 use merganser_proto::v1::{PipelineReply, PipelineRequest, kv_client::KvClient, pipeline_reply::Outcome};

@@ -15,7 +15,7 @@ const (
 )
 
 // limiter is a semaphore whose waiters take their turns in order.
-// docs/decisions/pipelining.md gives the reasons.
+// docs/decisions/storage.md gives the reasons.
 type limiter struct {
 	mutex      sync.Mutex
 	free       int

@@ -1,6 +1,6 @@
 package merganser
 
-// This file decides which requests to one node share a stream. docs/decisions/pipelining.md gives the reasons.
+// This file decides which requests to one node share a stream. docs/decisions/storage.md gives the reasons.
 
 import (
 	"context"

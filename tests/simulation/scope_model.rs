@@ -3,7 +3,7 @@
 //!
 //! Before the change, nodes 0 and 1 are the key's primaries, 2 is its fallback replica, and 3 is outside its scope.
 //!
-//! It models the rules in `docs/decisions/tombstone-gc.md`; the simulator tests the code (`--profile
+//! It models the rules in `docs/decisions/repair.md`; the simulator tests the code (`--profile
 //! scopes`). Each node acts on its own metadata. `Copy`, `Join` and `Switch` are one phase here, because
 //! tombstone GC treats them alike. One message may be late, and one node may crash. Lost writes, which
 //! the phases prevent, and lost disks are not modelled.

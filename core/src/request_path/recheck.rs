@@ -1,7 +1,10 @@
-//! Confirms a doubtful join at a node that garbage collection may not notify (docs/decisions/tombstone-gc.md).
+//! Confirms a doubtful join at a node that garbage collection may not notify (docs/decisions/repair.md).
 //!
 //! No replica holds an old version once any has collected its dot. So a round of replies was right if the next
 //! round still finds its versions, whatever was added meanwhile.
+//!
+//! A member of the key's scope restarts its reads at the `Hold` instead. Filtering their replies through the GC
+//! marker would not be enough, because a later GC round replaces the marker.
 
 use crate::base::id::Millis;
 use crate::model::request::Problem;

@@ -4,6 +4,8 @@
 //! nested, so a trim moves only the keys of the tokens that are added or removed. A node within the bound
 //! keeps its trim. Trims are computed once, by `layout::edits`, and stored in the layout, so releases need
 //! not agree on this search.
+//!
+//! Trims assume three copies in each datacenter, and do not even out zones.
 
 use super::{LocalRing, Ring, RingNode, SLOT_BITS, by_datacenter};
 use std::collections::BTreeMap;

@@ -5,6 +5,9 @@
 //! has moved by comparing its configuration with its earlier announcement, which it finds in its data directory or is sent by a peer.
 //!
 //! The announcements are kept in a file beside the data. The file is a cache: the peers restore it when it is lost.
+//!
+//! A founder whose address is edited in the same restart as its upgrade from a release without announcements has no
+//! earlier one, so that move is not noticed. `serve --address` is always noticed.
 
 use crate::base::config::{Config, Member, is_address};
 use crate::base::whole_file::{self, ReadableBy};

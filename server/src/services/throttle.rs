@@ -1,8 +1,12 @@
 //! Throttles plugin uploads, backups and scans of whole keyspaces in favor of ordinary reads and writes.
 //!
 //! Compiling a module or building a page occupies a CPU for milliseconds, and delays any get that arrives
-//! meanwhile. The higher the clients' load, the smaller a page is, and the longer the pause after it
-//! (`docs/decisions/anti-entropy.md`). Scans of one partition count as ordinary requests.
+//! meanwhile. The higher the clients' load, the smaller a page is, and the longer the pause after it.
+//! Scans of one partition count as ordinary requests.
+//!
+//! The size of a page decides how long a get can wait behind it. A pause does not shorten that wait, so it is short
+//! at a light load. A switch between idle and busy would be simpler, but a few requests a second would then limit a
+//! backup across datacenters to one small page for each round trip.
 
 use crate::observability::metrics::Metrics;
 use merganser_core::model::request::{Operation, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Show, Want};

@@ -9,6 +9,8 @@
 //! A job merges everything that some adjacent runs hold in a key span into the oldest of them, so each key's
 //! fragments stay in order. It replaces whole tables and leaves a valid set of runs. A plan therefore exists
 //! only in memory, and can be abandoned after any job.
+//!
+//! A job needs free space for at least one table of each run.
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};

@@ -3,6 +3,9 @@
 //!
 //! The output is zero or more synced tables of bounded size with disjoint key ranges. The caller updates the
 //! manifest.
+//!
+//! A remove is dropped as soon as no older run holds its key. Collected keys and delivered hints would otherwise
+//! leave their removes above a large run for months, and scans would step over all of them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! A victim is deleted like any other value file, once no table points into it. A poor choice therefore costs
 //! work or space, but never data.
+//!
+//! Limiting the files that a table points into costs one more write of each value in runs above about 32 GiB.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -2,6 +2,13 @@
 //!
 //! Compactions see only tables. A few removes never fill a memtable, so without an early flush the space that
 //! they free would never return.
+//!
+//! A *quiet* database is idle and receives hardly any bodies. It looks up what each flushed key hides, because an
+//! estimate could miss a few deleted values that are larger than all others together. Removes are always looked up:
+//! their keys were just read, so the blocks are usually cached.
+//!
+//! A node that only serves reads is quiet too, and may rewrite most of its value files once after 1 % of the values
+//! were deleted. Such a compaction is abandoned when puts resume, and never takes the ballast.
 
 use std::ops::Bound;
 use std::sync::atomic::Ordering;

@@ -4,6 +4,8 @@
 //! writes only as fast as it must: at a base rate, plus a part of the compaction debt, plus a multiple of what
 //! the log receives meanwhile. If it still falls behind, it runs at full speed, and then writers are delayed.
 //! Nothing waits in stepped mode.
+//!
+//! Pacing does not cover a log rotation, which adds three syncs to one commit in each memtable.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};

@@ -2,6 +2,9 @@
 
 Only pipelines use it, because grpcio spends more time on a message of a stream than on a whole unary call.
 It ignores a call's status, because each reply of a pipeline carries its own error.
+
+The streams have a connection of their own. A TCP balancer can give it to another node, which then
+converts the deadlines that were set on the first node's clock.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Limits how many requests run at once. docs/decisions/pipelining.md gives the reasons."""
+"""Limits how many requests run at once. docs/decisions/storage.md gives the reasons."""
 
 import asyncio
 import threading

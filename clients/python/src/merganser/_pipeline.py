@@ -1,4 +1,4 @@
-"""Decides which requests to one node share a stream. docs/decisions/pipelining.md gives the reasons."""
+"""Decides which requests to one node share a stream. docs/decisions/storage.md gives the reasons."""
 
 import asyncio
 import itertools

@@ -4,6 +4,10 @@
 //! intact, which is not so after a restore of several nodes. So the node first waits, without serving, until every other member
 //! says in its gossip that it is intact. A member says so only after all others have examined its own directory, so two outdated
 //! nodes never rely on each other. If the wait does not end, an operator chooses between the data and an empty directory.
+//!
+//! A directory that the operator declares restored gets a new disk id with the low 32 bits of the old one. By
+//! those, members tell it from an empty disk. They raise an alert if all replicas of a range began empty before any
+//! of them was intact again.
 
 use super::own_disk::DiskVerdict;
 use super::{Membership, Peer};

@@ -1,6 +1,9 @@
 //! A small record that brings a member's stored entry up to its latest tick.
 //!
 //! Every round of tombstone GC raises the ticks of its members, while the rest of their entries rarely changes.
+//!
+//! Every node stores each tick that it learns. A member of the round needs it to refuse a rolled-back disk after a
+//! crash, and the others need it because it takes a majority to set that disk aside.
 
 use crate::base::wire::{Malformed, Reader, Writer};
 use crate::model::boot_info::Entry;

@@ -4,6 +4,8 @@
 //! followed, which may have issued further dots. Only memory is not restored. A node therefore keeps its actor only if
 //! a process that is still running was linked to the boot that wrote the marker. That evidence must never be stored or
 //! relayed.
+//!
+//! A rolling restart thus keeps all actors. A stop of all nodes, or any restart of a cluster of one, renews them.
 
 use super::{Beat, Gossip, Membership};
 use crate::base::id::ActorId;

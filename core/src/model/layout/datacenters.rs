@@ -2,6 +2,10 @@
 //!
 //! The catalog has each keyspace's present replication factor. A [`Move`] carries the one that it leads to, and
 //! the decree that settles the move writes that to the catalog.
+//!
+//! While a datacenter gains its first copy or loses its last, it refuses the local levels. Its requests at the
+//! default level change datacenter arc by arc, so a write that it forwards meanwhile needs W replicas in each. In
+//! any other change, a local write needs the old and the new primaries only in its own datacenter.
 
 use super::queue::Queued;
 use super::{Admission, Edit, Layout, Metadata, Move, Phase};

@@ -2,6 +2,9 @@
 //!
 //! The first layout has no trims, because every empty disk must derive it from the configuration, in any release.
 //! They are added by the first change to the catalog, before which there is no key that would have to move.
+//!
+//! This counts as a membership change: from then on the metadata alone defines the members, and nodes no longer
+//! compare their configured lists.
 
 use super::Layout;
 use crate::base::ring::{self, PlanVersion, RingNode, TokenFunction};

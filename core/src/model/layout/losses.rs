@@ -7,6 +7,9 @@
 //!   before Settled   the other placement is better ─▶ the change is aborted or, if it was aborted, resumed
 //!   Settled          keys have only lost primaries ─▶ former replicas keep them ─▶ the next change replaces this one
 //! ```
+//!
+//! The replacing change waits for every member that the replaced one waited for, and its last phase offers and
+//! removes all former copies.
 
 use super::{Admission, Edit, Layout, Metadata, Phase, QUEUED_EDITS_MAX};
 use crate::base::id::{DiskId, Millis, NodeId};

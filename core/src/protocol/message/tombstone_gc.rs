@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Every message may be lost, duplicated or delayed, and input is never trusted.
-//! `docs/decisions/tombstone-gc.md` explains the protocol.
+//! `docs/decisions/repair.md` explains the protocol.
 
 use crate::base::id::{ActorId, KeyspaceId, NodeId, OpId};
 use crate::base::record::Record;

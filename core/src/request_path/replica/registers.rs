@@ -6,6 +6,12 @@
 //! A failed write, an import or the scrub may change the key after its head was read. Each makes the leaf stale, and
 //! a stale leaf ignores effects. No rescan settles it while a batch is in flight, and one that does so during the read
 //! changes the leaf's generation.
+//!
+//! A stale leaf of a large slot would cost a rescan for each write. Loading and replacing the key, as other
+//! policies do, could overwrite a concurrent merge, and would fail on an unreadable key.
+//!
+//! Writes to a stale leaf read nothing until a rescan has settled it, which needs a pause in the slot's writes.
+//! That rescan is also how a node learns that a slot has become large.
 
 use super::{ActiveKey, Neighbours, Replica, Task};
 use crate::base::id::{Dot, NodeId, Ticket};

@@ -3,6 +3,9 @@
 //! A round with another datacenter runs beside the local one, which its round trips would otherwise hold up. Under
 //! steady writes some range always differs, so equality can neither measure lag nor end a rebuild. But after a
 //! complete round, each side has everything that was durable on the other when it began.
+//!
+//! A new disk is filled from its own datacenter first. It counts for local gets once it equals the replicas there,
+//! because a local quorum speaks only for those.
 
 use super::AntiEntropy;
 use super::shared::SlotSet;

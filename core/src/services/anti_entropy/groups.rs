@@ -9,7 +9,8 @@
 //!
 //! Each keyspace contributes a hash of its id and its root, even if it has no keys. Two nodes that know
 //! different keyspaces therefore differ, and a key counts only in its own keyspace. There is deliberately no
-//! tree over all keyspaces (see `docs/decisions/anti-entropy.md`).
+//! tree over all keyspaces, because every write would have to maintain it. So a round still visits every
+//! keyspace in memory, and the first one after a boot or a new plan asks for nearly all roots.
 
 use super::AntiEntropy;
 use super::round::{RequestKind, send};

@@ -1,4 +1,9 @@
 //! Derives from the comparisons which ranges of a new disk are rebuilt, and when all of it is (R17).
+//!
+//! The disk stays marked as rebuilding while any other replica is down, but each range counts as soon as its own
+//! replicas were compared. These proofs are kept only in memory. They are discarded at a restart, when this node
+//! has the plan raised, and when a membership change begins, is aborted or settles. A range then counts again once
+//! its hashes have been compared again, which copies nothing.
 
 use super::{Action, AntiEntropy};
 use crate::base::id::{KeyspaceId, Millis, NodeId};

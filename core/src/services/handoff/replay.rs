@@ -48,6 +48,7 @@ const WAN_WINDOW_FACTOR: usize = 8;
 /// The maximum number of removals in one write.
 const REMOVALS_MAX: usize = 64;
 /// A busy node adds one share of the rate limit for every so many hints that it stores for the target.
+/// A busy cluster of three would otherwise need longer to replay an outage than the outage lasted.
 const HINTS_PER_SHARE: u64 = 500_000;
 
 /// Identifies a replay pass by its target and number.

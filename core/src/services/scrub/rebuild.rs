@@ -22,6 +22,9 @@
 //!
 //! The damaged block may have held dots of this node that survive only in a hint somewhere. The span of the
 //! actor's next dot would claim them, so the node switches to a new actor.
+//!
+//! The node's own records have no other replica, and are rewritten from memory. If they are damaged at startup, the
+//! node refuses to start.
 
 use super::evidence::Loss;
 use super::progress::{Rebuild, Section};

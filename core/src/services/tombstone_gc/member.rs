@@ -7,6 +7,14 @@
 //!
 //! Before it checks anything, the member persists a new tick, ordered after all earlier writes. This makes
 //! those writes durable, and lets `membership` detect a disk that is rolled back to before the answer.
+//!
+//! A late `Close` is still true, so a replica may act on it at any time. A primary that misses it keeps the agreed
+//! state, which shows no value and is collected again. A GC coordinator that dies after the `Hold` leaves only
+//! harmless markers.
+//!
+//! A put during a round changes the state at its coordinator, which then keeps everything. Replicas that have
+//! closed accept the new version, and count the tombstone as seen. A lattice that was reset under delete-wins keeps
+//! its record, because its epoch must not restart.
 
 use super::gc_coordinator::round_timeout_ms;
 use super::gc_marker::GcMarker;

@@ -1,5 +1,5 @@
 //! Tombstone garbage collection (GC). Tombstones, expired values and dead actors are removed only once no
-//! older state of their key can exist anywhere (R9, R14). `docs/decisions/tombstone-gc.md` has the proof.
+//! older state of their key can exist anywhere (R9, R14). `docs/decisions/repair.md` has the proof.
 //!
 //! ```text
 //!   write path, walk ─▶ key ranges with something to collect                    index, walk

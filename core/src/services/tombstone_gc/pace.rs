@@ -3,6 +3,9 @@
 //!
 //! The search may read only so many heads that yield nothing. That limits its cost but not the rate of collection: while
 //! the search lags, more keys of each page become due.
+//!
+//! Larger or overlapping rounds would need a new protocol, because members refuse the former and abandon the
+//! latter.
 
 use super::candidates::RESCAN_PERIODS;
 use crate::base::id::KeyspaceId;

@@ -2,6 +2,10 @@
 //!
 //! A round asks only a key's scope, so no other node may have a state of the key. That stays true during a change for
 //! the slots that have the same scope before and after it. The GC coordinator and every member check this.
+//!
+//! Every plan of the change gives such a slot the scope that it had before, so no other node is sent its states. A
+//! restart or a lost disk alters neither ring, and needs no further rule. A read that outlasts a change repairs
+//! nobody once its coordinator has left the scope.
 
 use super::{GcView, TombstoneGc};
 use crate::base::mutant::mutant;

@@ -9,6 +9,9 @@
 //!
 //! The walk adds notes to `index`, finds lattices that need merging, and tells `roll_call` which actors the
 //! contexts name.
+//!
+//! The stored position lets a node that restarts often still reach every key. Treating every slot as due after a
+//! restart would read the keys twice, because the walk is needed for dead actors and lattices anyway.
 
 use super::index::Note;
 use super::{Action, GcView, Task, TombstoneGc};

@@ -8,6 +8,10 @@
 //! Correctness does not depend on chunks being complete: the pass in the `Join` phase sends whatever they
 //! missed. An aborted change uses verification scans only, because its receivers already hold most keys. This
 //! module decides what to send, and the server moves the bytes.
+//!
+//! A chunk is a sorted run, which the receiver ingests as a table. The normal write path would decode, compress,
+//! log, flush and compact each key, and raise the p99 of puts about thirtyfold. Ingesting leaves the Merkle leaves
+//! stale, so the pass reads every key's head, which is why the size of an arc is limited.
 
 use super::progress::{Cursor, Progress};
 use super::routes::{Purpose, Routes, keyspaces_from, share_before};

@@ -1,7 +1,8 @@
 //! Reads the file that holds the cluster's secret.
 //!
 //! The secret is the text as it is written, with its spaces and a UTF-8 byte order mark, because the keys of saved
-//! contexts are derived from exactly those bytes. See `docs/decisions/transport.md`.
+//! contexts are derived from exactly those bytes. Editors add the mark unseen, so a node proves the secret as
+//! written, and accepts a proof with or without the mark.
 
 use super::{ConfigError, Secret};
 use crate::base::text::{self, MARK};

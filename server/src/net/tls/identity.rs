@@ -8,6 +8,9 @@
 //!
 //! Names are percent-encoded, except for letters, digits, `-`, `.`, `_` and `~`. This module only parses and
 //! formats identities; it does not verify certificates.
+//!
+//! Between nodes only the URI counts, because host names break with proxies and do not identify a member. Clients
+//! also check the address.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::fmt;

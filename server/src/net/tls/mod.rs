@@ -262,7 +262,7 @@ fn server_config(
 }
 
 /// Returns the `ring` provider, which builds quickly and needs only a C compiler
-/// (docs/decisions/transport.md).
+/// (docs/decisions/storage.md).
 #[allow(deprecated, reason = "deprecated only because it lacks post-quantum algorithms")]
 fn provider() -> CryptoProvider {
     ring::default_provider()

@@ -3,6 +3,10 @@
 //! The event loop always runs on the node's own thread. With network threads, everything else runs on those:
 //! TLS, HTTP, protobuf, compression and the links to peers. Without them all tasks share the node's thread,
 //! which takes less CPU time in total, because no request passes between threads.
+//!
+//! The network threads steal work, so even one connection can use several. Their handlers run concurrently with the
+//! event loop. The loop therefore publishes rights and topology before it replies, and a request carries the time
+//! from before its rights were checked.
 
 use std::io;
 use std::time::Duration;

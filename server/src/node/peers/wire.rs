@@ -1,7 +1,7 @@
 //! Framing on a link's socket: a four-byte big-endian length, followed by an encoded `Frame`.
 //!
 //! One task both reads and writes, so a message is not handed between tasks on its way
-//! (`docs/decisions/transport.md`). [`Wire`] sends the frames of the link's outbox and returns those of the
+//! (`docs/decisions/storage.md`). [`Wire`] sends the frames of the link's outbox and returns those of the
 //! peer. It handles pings and farewells itself.
 
 use super::FRAME_BYTES_MAX;

@@ -3,6 +3,9 @@
 //! A voter that still hears from the member does not promise. No second disk is given up until the first has
 //! been replaced and rebuilt, because two disks together may hold the only copies of a key.
 //! `membership::own_disk` handles the member's side.
+//!
+//! The next member is forgotten only once the first has had a new disk for `repair.forget_h`. A member that returns
+//! while it is being forgotten can still lose its disk.
 
 use crate::base::id::{DiskId, Millis, NodeId};
 use crate::cluster::membership::Membership;

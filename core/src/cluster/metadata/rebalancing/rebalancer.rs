@@ -9,6 +9,8 @@
 //!   departure.
 //!
 //! `layout` defines the phases, and `transfer` does the work that members report.
+//!
+//! An arc in which nothing moves still goes through its phases, which takes about a second.
 
 use crate::base::id::{ActorId, DiskId, Millis, NodeId};
 use crate::base::ring::{Arcs, PlanVersion, RingArc};

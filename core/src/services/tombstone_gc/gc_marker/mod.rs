@@ -3,6 +3,9 @@
 //!
 //! Given a state that arrives or is about to be sent, a marker computes which part of it is new. This module
 //! is pure. `gc_markers` stores the markers and expires them.
+//!
+//! The marker of a key that still has live versions claims nothing, because claiming the key's context without its
+//! versions would delete them.
 
 mod packing;
 

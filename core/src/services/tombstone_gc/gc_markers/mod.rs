@@ -7,6 +7,9 @@
 //!
 //! Until its `Hold`, a marker is only *proposed*: some primaries may lack its state. No member closes before this one
 //! has held, so a proposed marker can be withdrawn, and it is never packed.
+//!
+//! A full node never refuses a `Close`. It also keeps the markers of rounds that timed out after the `Hold`,
+//! because other members may have dropped the tombstone.
 
 mod bucket;
 mod cohorts;
