@@ -2,6 +2,13 @@
 //!
 //! The logs are read before any key, so the new cursor leads to every change that this backup does not see. They are
 //! read once for all segments of a part, because each request makes the nodes read their entries for all slots.
+//!
+//! The new cursor is kept only if reads left out no replica of a slot that it covers. The next backup lists the other
+//! slots in any case.
+//!
+//! A backup with `--verify` does not rely on the logs. A key that one backup read wrongly, for example as expired under
+//! a wrong clock, would otherwise stay wrong until its next write. The logs also omit the steps of collection that no
+//! reader can see, so a saved state may keep metadata that the cluster has dropped.
 
 use crate::error::Cause;
 use crate::increment::Increment;

@@ -4,6 +4,9 @@
 //!
 //! Backups share objects, so damage to one would pass into every later backup. Each backup therefore rereads
 //! what it reuses of every eighth segment, in turn, and uploads a damaged segment again.
+//!
+//! A separate `verify` would find the damage too, but the next backup would still inherit it. Earlier backups are not
+//! repaired, because the cluster may no longer have their states.
 
 use crate::error::{Error, failed, unreadable};
 use crate::increment::{Increment, reusable};

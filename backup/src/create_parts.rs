@@ -5,6 +5,9 @@
 //! Some stores let several simultaneous conditional writes succeed, so each part may follow a plan of its own. A
 //! report therefore has a name that does not depend on the plan, and holds the plan. Parts that commit at once
 //! derive the same manifest from the reports.
+//!
+//! The parts share a job name, because a repeated part could not otherwise be told from the first part of the next
+//! backup. The number of segments follows the number of parts, since a keyspace's size is unknown before it is read.
 
 use crate::create::{CreateOptions, Created, Plan, Read};
 use crate::error::{Error, failed};

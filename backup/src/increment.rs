@@ -2,6 +2,13 @@
 //!
 //! A deleted key may have left no tombstone, so a key is gone exactly if the listing lacks it. A page that
 //! cannot be read therefore fails the backup. Where the change logs name all changed keys, only those are read.
+//!
+//! The listing has a digest for each key. Digests of small ranges would have to be summed on demand from every head,
+//! and the age of storage files does not reveal a collected delete.
+//!
+//! All datacenters are read unless the operator chooses one. Falling back to one during a partition would silently omit
+//! acknowledged writes. For an atomic keyspace, the node chooses the level, because it knows the present policy and
+//! copies.
 
 use crate::changed::{Changed, Coverage, Span};
 use crate::error::{Cause, Error, unreadable};

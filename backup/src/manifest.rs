@@ -1,4 +1,7 @@
 //! The manifest, which lists all that one backup consists of. Field names are part of the stored format.
+//!
+//! A cluster is known by its disks, because many clusters keep a default name, and certificates and secrets are
+//! rotated.
 
 use merganser_primitives::ring::RingToken;
 use serde::{Deserialize, Serialize};

@@ -8,6 +8,9 @@
 //! The ring token depends only on the partition key, so the same nodes store all keys of a partition. The
 //! separator is eight bytes that cannot occur in UTF-8 text. A binary key that happens to contain them is
 //! treated as a composite key, which is harmless.
+//!
+//! With a separator, all code that takes a key as bytes works for both kinds. A length prefix would need a second key
+//! format, and escaping would lengthen numeric keys.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -3,6 +3,9 @@
 //! The newest messages of a mailbox are as hot as any key, but an export is not. A page therefore uses the
 //! cache only if an earlier page began at the same key and scans have read little since. A one-off scan, or a
 //! repeated scan of a larger range, neither fills the cache nor makes its entries look hot.
+//!
+//! Two long scans close behind each other look hot, and a range whose start keeps moving never does. Repair, compaction
+//! and verification never use the cache.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

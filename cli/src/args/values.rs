@@ -1,4 +1,7 @@
 //! Parsers for durations, addresses and list items, in the forms in which people type them.
+//!
+//! Durations are not parsed with `humantime`, which reads `6M` as months and accepts times below a millisecond. As a
+//! time to live, those would mean "never".
 
 use merganser_client::{ActorId, Dot};
 use merganser_core::model::catalog::{CONFLICT_LOG_MS_MAX, TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};

@@ -1,6 +1,8 @@
 //! Saves users and their rights, and restores them with `backup restore-users`.
 //!
 //! Access tokens are left out. Restoring them would revive those that were revoked since the backup.
+//!
+//! Restoring users is a command of its own, because it turns on access control for good.
 
 use super::open;
 use super::report::counted;

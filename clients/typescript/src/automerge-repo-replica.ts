@@ -1,4 +1,8 @@
 // A gateway's copy of one Automerge document, and how much of it is known to be on a write quorum.
+//
+// All gateways store the same anchor. It can arrive after a delete, because a key is absent both before its creation
+// and afterwards. Changes are therefore acknowledged only once the record says that the key has changes. An anchor
+// carries the context of its gateway's read, so a late one cannot follow a truncation.
 
 import * as Automerge from "@automerge/automerge";
 import { byteLength, type Change, OPERATION_BYTES_MAX, readChanges } from "./automerge-chunks.js";

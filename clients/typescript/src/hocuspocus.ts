@@ -1,4 +1,7 @@
 // An extension that stores the documents of a Hocuspocus server, and connects it to other servers.
+//
+// It wraps three methods of Hocuspocus (`send`, `handleConnection` and `createDocument`), so each major version of
+// Hocuspocus needs a review. The version is checked at startup.
 
 import type * as hocuspocus from "@hocuspocus/server";
 import { isTransactionOrigin } from "@hocuspocus/server";

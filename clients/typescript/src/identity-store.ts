@@ -2,6 +2,12 @@
 //
 // Each write adds an entry under a random sort key, and then deletes the entries that it has merged. Concurrent records
 // are therefore all kept, and a write needs neither a condition nor a primary.
+//
+// A conditional write would need a majority of the record's primaries, in all datacenters together. Only the summary is
+// written with a condition.
+//
+// Opening and closing a document each read and write its record, and a first save reads it twice and writes it up to
+// twice. A read is a scan, and a write is usually two puts, a get and a delete.
 
 import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";

@@ -6,6 +6,13 @@
 // The record precedes the first save. A gateway first stores an *anchor*, which is an id without content, and records
 // it with the authors of the unsaved edits. They count as deleted once the key has lost the anchor, and not before.
 // That save waits for the record's write. Reads do not, so other failed writes are retried in the background.
+//
+// Only a read that counted no fallback replica can be the basis of a proof. A gateway with sloppy quorums therefore
+// saves first and records later, and remembers which ids a primary has had.
+//
+// After an invalid context, any id of a deleted mark undoes all recorded deletes of the name, because an import may
+// bring back as little as a template. A new document with the same template is no such import: its gateway has recorded
+// the delete and a new anchor before it saved the template, and deletes stand while the key holds that anchor.
 
 import { isDeepStrictEqual } from "node:util";
 import { wait } from "./abort.js";

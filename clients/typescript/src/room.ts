@@ -1,4 +1,10 @@
 // A Yjs document that a gateway has open. The room loads it, paces its saves, and connects it to the relay.
+//
+// A relayed edit is left to its sender. The room saves it only with edits of its own, or if it is still missing after
+// `ADOPT_MS` without relayed edits.
+//
+// Content that the application has stored is recorded before a browser gets it. If that write fails, the document is
+// served anyway, so that a cluster with full disks can still be read.
 
 import { randomInt } from "node:crypto";
 import type { Awareness } from "y-protocols/awareness";

@@ -1,4 +1,8 @@
 // Serves y-websocket's providers from the cluster, in place of `setupWSConnection`.
+//
+// The stock server syncs before a document has loaded, has no hook to refuse an update, and keeps its documents and its
+// storage in globals. Its releases also differ in their module format and their major version of Yjs. A wrapper would
+// have to intercept every message, and the protocol has only five, so this adapter serves them itself.
 
 import { EXPIRED, INVALID, remainingMs, UNAVAILABLE } from "./disconnects.js";
 import { InvalidArgument, TooLarge } from "./errors.js";

@@ -9,6 +9,9 @@
 //!
 //! In a release build the macro is the constant `false`. A debug build contains the mutants, but only tests can
 //! enable one: the server has no setting for `Config::mutant`.
+//!
+//! A Cargo feature would not do. It would either reach the `merganser` program of every workspace build, because Cargo
+//! unifies features, or need a second build of `core` and `backup`.
 
 /// Returns whether `source` runs with the mutant `name`. `source` implements [`MutantSource`].
 macro_rules! mutant {

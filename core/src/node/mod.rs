@@ -4,6 +4,10 @@
 //! Each submodule wires up one component: its `enter_*` method builds the component's view of the cluster,
 //! calls a handler, and then runs the follow-up actions that the handler queued for other components.
 //! Decisions belong in the components, not here.
+//!
+//! A component borrows others for one call where a queued action would come too late: a write needs its dot in
+//! mid-update, and a replica must store its Merkle leaf and hints in the key's batch. Sharding a node across cores
+//! would therefore have to share or copy `membership` and `metadata`.
 
 use crate::base::id::{Millis, NodeId, OpId};
 use crate::base::ring::{ReplicaMap, Ring};

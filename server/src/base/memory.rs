@@ -1,4 +1,6 @@
 //! How much memory the process may use: the machine's, or less if a control group limits it.
+//!
+//! The `sysinfo` crate would need `/proc/meminfo`, which the systemd unit hides.
 
 use std::fs;
 use std::path::Path;

@@ -2,6 +2,8 @@
 //!
 //! Datagrams go to `NOTIFY_SOCKET`, which systemd sets for `Type=notify`. Without that variable nothing is
 //! sent. Sending never blocks, and the watchdog is not supported.
+//!
+//! The `sd-notify` crate is not used, because it can block and cannot reach an abstract socket.
 
 use std::ffi::OsStr;
 use std::io;

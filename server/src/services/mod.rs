@@ -4,6 +4,10 @@
 //! typed problem. It implements the trait that is generated from its `.proto` file, and sees no connection,
 //! route or body. Keys, values and contexts are validated in core, so that single calls, batches, pipelines
 //! and forwarded requests all get the same checks.
+//!
+//! Both transports call these services, so a call has the same rights, limits and errors over gRPC and HTTP. Traits and
+//! message types of our own would repeat every method and field, so the services use tonic's `Request`, `Status` and
+//! `Streaming` as plain types, and HTTP translates a `Status` to its own form.
 
 pub(crate) mod all;
 pub(crate) mod backups;

@@ -1,4 +1,8 @@
 //! Recognizes the cells that a spreadsheet could run as formulas.
+//!
+//! CSV cannot mark a cell as text, so a cell such as `=A1` is either changed or run. The export changes it by default,
+//! because the values may come from anyone. Escaping every leading `-` would turn negative numbers into text. The
+//! import never removes the added apostrophe, because it cannot tell one from data.
 
 /// Excel begins a formula with each of these. The full-width forms are for East Asian locales.
 const STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];

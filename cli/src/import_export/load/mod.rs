@@ -7,7 +7,7 @@
 //! ```
 //!
 //! An input that can be read twice is first only checked, so that a refusal comes before any write.
-//! docs/decisions/import.md gives the reasons for this design.
+//! docs/decisions/scans.md#imports gives the reasons for this design.
 
 mod duplicates;
 mod sink;

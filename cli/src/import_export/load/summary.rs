@@ -2,6 +2,10 @@
 //!
 //! Each record is counted once: as a failure, as a duplicate if another record wins its key, or else under the
 //! outcome for its key.
+//!
+//! A key that differs fails only at the end, because in a repeated import the first record of a key meets the value of
+//! the last. The outcome for each key is remembered, so that `--last-wins` can tell the import's own earlier record
+//! from a value that was there before.
 
 use super::{
     Reading,

@@ -1,4 +1,7 @@
 //! Takes JSON text apart without converting it, so that numbers, escapes and the order of fields stay as written.
+//!
+//! Records are split with the stream parser of `serde_json`. Its `RawValue` would need a visitor, and longer code, to
+//! keep the order of fields and notice duplicates.
 
 use super::{bad_record, quoted, start::utf8};
 use anyhow::Result;

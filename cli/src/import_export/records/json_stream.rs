@@ -11,6 +11,8 @@
 //! This module only matches brackets and quotes; `json` checks each record. If the first record fits on a line,
 //! the stream is NDJSON, and a line with unbalanced brackets fails alone. Otherwise nothing shows where the next
 //! record begins, so such an error ends the input.
+//!
+//! `serde_json` cannot find the records, because it can neither limit the size of one nor go on after a bad one.
 
 use super::{
     RECORD_BYTES_MAX, bad_input, bad_record, json,

@@ -1,4 +1,7 @@
 //! Knows where each JSON format keeps its records, and what they hold that Merganser does not carry.
+//!
+//! MongoDB's Extended JSON is kept, since plain JSON lacks its types. DynamoDB's wrappers are removed, since programs
+//! never see them.
 
 use super::{
     args::Format,

@@ -1,4 +1,6 @@
 //! Reads CSV and TSV. Each row becomes a JSON object with a string for each cell.
+//!
+//! Types are not guessed, because that would turn the postal code `01234` into a number.
 
 use super::{
     bad_input, bad_record,

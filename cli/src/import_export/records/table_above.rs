@@ -1,4 +1,8 @@
 //! Notices a later header by how it differs from the rows above it, even if it lacks the key's name.
+//!
+//! A cell stands out if it is the first text in a column of numbers, or the first of the header's names in a column of
+//! text. Two such cells stop the import if one is a name or a key without digits, and so does the key's name among
+//! numeric keys.
 
 use super::{
     json::is_number,

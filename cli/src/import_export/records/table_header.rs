@@ -1,5 +1,7 @@
 //! Finds the first row of a table, and with it the delimiter. Unless the options say otherwise, it is the first row
 //! with the key's column.
+//!
+//! Guessing from the shape of the rows would fail on titles and on decimal commas.
 
 use super::{
     args::{Format, RecordArgs},

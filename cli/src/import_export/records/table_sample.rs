@@ -1,4 +1,8 @@
 //! Tells a later header from data, by comparing a row with the header and with the first rows of the table.
+//!
+//! The first rows are checked before anything is stored. `--header-line` does not turn the checks off, because a file
+//! with a title can have a second header too. The key's name in another spelling needs a second sign, such as text in a
+//! column of numbers.
 
 use super::{
     json::is_number,

@@ -10,6 +10,9 @@
 //!
 //! A request reads a bounded number of pages, and the reply says how far it got. `census` chooses which
 //! replica counts which slots.
+//!
+//! An `lww` write to a small slot reads nothing and leaves its counts unknown, so a count rereads the slots that were
+//! recently written in that way.
 
 use super::range_digests::{PageNumber, Shares};
 use super::upkeep::{PAGE_BYTES, PAGE_RECORDS, shares_of};

@@ -9,6 +9,13 @@
 //! a consumer that has read the original skips it. If a source has been trimmed or lost, a gap takes its place.
 //!
 //! The progress is not stored. After a restart the copying begins again, and consumers skip the repeats.
+//!
+//! A log cannot be proven complete, and gets a gap, in these cases:
+//!
+//! - Two replicas of a range lose their disks together, or the only one in the datacenter does.
+//! - A node supplied keys to a move, and was lost before its log was copied.
+//! - A keyspace gains its first copy in a datacenter, so no local log has the earlier changes.
+//! - A source was trimmed. This gap names its source, so it resets only the consumers that were behind the trim.
 
 use super::serve::ENTRIES_MAX;
 use super::sources::{self, Share};

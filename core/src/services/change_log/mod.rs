@@ -8,6 +8,14 @@
 //! An entry is in the same batch as its key's state, so neither is ever stored without the other. Keys that arrive
 //! in bulk are not logged, because consumers would get them all again. The entries of the nodes that supplied them
 //! are copied instead. Nothing is stored about consumers; `coordinator::feed` serves them.
+//!
+//! Every change that a reader could see is logged, whether a put, a hint, a repair, a write-back or a Paxos accept
+//! brought it. Promises and most steps of garbage collection are not. A read repair is logged even during a rebuild,
+//! because it may carry a state that no other disk has yet.
+//!
+//! An entry has no value, and adds no sync or message to a put. Logging values would double the bytes of a put, keep
+//! deleted data on disk, and still need a read to resolve siblings. Indexing keys by their last change would bound the
+//! log, but add a read and a delete to each put, and need tombstones for as long as any cursor lives.
 
 mod copy;
 mod repeats;

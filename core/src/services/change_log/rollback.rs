@@ -5,6 +5,9 @@
 //!
 //! The position up to which the consumer has read would not do. It may lie before the copy was taken, although the
 //! consumer has been sent later values through those old entries.
+//!
+//! The check costs one read for each consumer after a restart. A stored list of boot ids would also reveal copies of
+//! stopped nodes, but not a file system snapshot from the middle of a boot.
 
 use super::serve::{PAGE_BYTES, reply};
 use super::{ChangeLogs, LogView, Task};

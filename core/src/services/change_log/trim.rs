@@ -5,6 +5,8 @@
 //! ```
 //!
 //! Every page reports the trim position, so a consumer that is behind it is reset instead of missing changes.
+//!
+//! Age is measured in the node's running time, so a node that was down for a week still has what nobody could read.
 
 use super::state::{Block, Loading};
 use super::{ChangeLogs, Log, Task};

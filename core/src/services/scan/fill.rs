@@ -1,6 +1,14 @@
 //! Fills a scan's page from the replies of enough replicas.
 //!
 //! This yields the keys or counts, the keys that need repair, and the rest of the range.
+//!
+//! A key is in doubt if it may have been collected, or an actor of it retired, between two replies
+//! (docs/decisions/scans.md). The round is then repeated from the first such key, so a range in which a replica lags is
+//! read about twice. A get for every such key would limit those pages to `GETS_MAX` keys, and rejecting every round
+//! that overlaps a collection would stop scans under steady deletes.
+//!
+//! A key that changes between the two rounds can still cost a get, even in a page of counts or conflicts. That get
+//! reads the values, and its failure fails such a page.
 
 use super::join::{Copies, Joined};
 use super::{Ended, Found, GETS_MAX, Held, Leg, RECORDS_MAX, ScanRequest};

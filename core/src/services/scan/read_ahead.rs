@@ -6,6 +6,10 @@
 //!
 //! Nothing waits for these replies. A run that too few of them cover gets an ordinary round, which handles
 //! every failure. `serve_ahead` is the replica's side.
+//!
+//! The replies carry records, because naming only the next occupied slot would still cost a round trip for each run
+//! with a key. The price is that every local replica sends small values, and that what exceeds the page is read again
+//! for the next. Other datacenters send no values if this one has copies. A run with a large value still takes a round.
 
 use super::join::Joined;
 use super::{Answer, HEADS_BYTES_MAX, Leg, Pages, RECORDS_MAX, Range, ranked, requirement};

@@ -1,4 +1,6 @@
 //! Answers a coordinator's request for the records, or the stretch of dead keys, in one run of slots.
+//!
+//! States that are only in memory are ignored, because a replica acknowledges nothing before storage shows it.
 
 use super::{Answer, IN_FLIGHT_MAX, Pages, RECORDS_MAX, Range, Scans, Skip, Task, skip};
 use crate::base::id::{NodeId, OpId};

@@ -3,6 +3,12 @@
 //! After a round in which the replicas sent only dead keys, the coordinator asks them only how far their dead
 //! keys reach. Copies that are all dead have a dead join, so the scan can continue where the shortest stretch
 //! ends. An ordinary round reads on from there, in which a tombstone hides an older value as usual.
+//!
+//! Digests of the stretches are compared only where each difference needs a get. Elsewhere they would cost a hash for
+//! each tombstone, and fail when replicas differ harmlessly, as during collection. Omitting tombstones from every page
+//! would need a second read whenever a key among them is live on only some replicas, and could not serve atomic keys.
+//!
+//! A short stretch can cost one more round trip. Skipped keys are not repaired; that is left to anti-entropy.
 
 use super::{Answer, Leg, Range, ScanRequest, Skip, Stretch};
 use crate::base::id::Millis;

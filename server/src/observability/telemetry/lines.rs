@@ -2,6 +2,9 @@
 //!
 //! Lines keep their order. If the output is full, closed or not being read, lines are dropped, and the next
 //! line that is written is preceded by their count.
+//!
+//! `tracing-appender` would limit the queue by lines instead of bytes, and not count the lines that a full disk
+//! refuses.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

@@ -7,6 +7,9 @@
 //! ```text
 //!   cursor   fingerprint of the plan and the keyspace │ for each log: 0, or 1 │ boot id │ position
 //! ```
+//!
+//! It is not enough that a restarted node still has the cursor's last entry, as it is for a feed. Keys are read after
+//! the cursor is taken, so restored disks may lack a delete that the backup has saved.
 
 use super::{REQUESTS_MAX, overloaded};
 use crate::base::id::{DiskId, Millis, NodeId, OpId};

@@ -1,4 +1,8 @@
 //! A consumer's position, which it sends back with each request. It is signed like a page token.
+//!
+//! A cursor names the keyspace's feed epoch, which rises whenever stored states change their meaning without being
+//! written: after a truncation, a restore, a new policy, or a time without a feed. An outdated cursor is reset. A
+//! damaged one, or one of another keyspace, is the caller's mistake and is refused.
 
 use crate::base::id::{DiskId, KeyspaceId};
 use crate::base::ring::Slot;

@@ -2,6 +2,8 @@
 //!
 //! A member that seems down may be taking writes, so its log cannot be skipped when it is back. But all that it logs
 //! from now on follows any end that it has reported. Without such an end, the consumer reads its whole log.
+//!
+//! Skipping entries by their timestamps would need no messages, but would lose changes under a wrong clock.
 
 use super::local_members;
 use crate::base::id::{DiskId, NodeId, OpId};

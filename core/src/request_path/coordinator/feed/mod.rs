@@ -8,6 +8,9 @@
 //!
 //! Any node serves any request, because the cursor has all the state. Every replica logs each change, so a log that
 //! cannot be reached delays nothing. Its position stays as it is, and its entries are delivered when it is back.
+//!
+//! Polling needs no subscriptions, which would have to survive restarts and broken links. In return, each consumer
+//! costs every local member a read of its log, and an idle one ten small messages a second.
 
 mod backup;
 mod cursor;

@@ -1,4 +1,6 @@
 //! Reads the items of one reply: either changed keys, or a page of the listing.
+//!
+//! Pages of a listing alternate with changes, so that the cursor does not fall behind the retention during a long one.
 
 use super::merge::Merged;
 use super::{FeedRequest, Stage};

@@ -12,6 +12,8 @@
 //! Every write reaches every primary eventually, so one primary's own writes are enough to notice all changes. No
 //! final state is missed because the subscription exists before the listing, a change is recorded only once it can
 //! be read, every read includes the local copy, and a cursor covers only the changes from before its reads.
+//!
+//! The node also reports expiry, so that clients need no timers.
 
 mod cursor;
 mod reading;

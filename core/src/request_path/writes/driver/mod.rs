@@ -1,6 +1,9 @@
 //! Performs the steps that a write's flow asks for, and tells the flow their results.
 //!
 //! The driver alone holds the writes, sets their timers, and starts their reads and plugin calls.
+//!
+//! A flow therefore cannot set a timer or continue another write. The plugin calls of an operation go through the
+//! replica, which orders them with the merges of the key.
 
 mod begin;
 #[cfg(test)]

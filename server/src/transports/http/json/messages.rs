@@ -1,4 +1,6 @@
 //! The messages of `merganser.v1`, as far as their JSON form depends on them.
+//!
+//! `prost-reflect` would add 20,000 lines to the build and replace little, because our JSON form is not protobuf's.
 
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
