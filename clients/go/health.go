@@ -1,7 +1,7 @@
 package merganser
 
 // While an attempt has no reply, its node is probed with Now. A node that answers is only slow, and keeps the
-// attempt. docs/decisions/failover.md gives the reasons.
+// attempt. docs/decisions/retries.md gives the reasons.
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-// Notices that a node hangs, and ends the attempts that wait for it. docs/decisions/failover.md gives the reasons.
+// Notices that a node hangs, and ends the attempts that wait for it. docs/decisions/retries.md gives the reasons.
 // While an attempt has no reply, its node is probed with `Now`. A node that answers is only slow, and keeps the attempt.
 
 import { Unavailable } from "./errors.js";

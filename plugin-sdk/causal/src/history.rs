@@ -14,7 +14,7 @@
 //!
 //! *Retries.* An operation whose id is in the state changes nothing. If a retry was applied on both sides of
 //! a network partition, both attempts are kept but take effect once: see `sums.rs` for sums, and `duplicates.rs` for
-//! sets and maps. `fold.rs` says how long ids are kept, and `docs/decisions/operations-once.md` gives the reasons.
+//! sets and maps. `fold.rs` says how long ids are kept, and `docs/decisions/retries.md` gives the reasons.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -5,7 +5,7 @@
 //! stands. A client has seen them if it has seen every put and checkpoint. That is so if all the writes that it
 //! has not seen are operations, which the history tells.
 //!
-//! The node lists those unseen writes in the [`Attempt`](crate::Attempt). See `docs/decisions/lattice-retirement.md`.
+//! The node lists those unseen writes in the [`Attempt`](crate::Attempt). See `docs/decisions/lattices.md`.
 
 use merganser_plugin_sdk::{Operation, Rejection, Span};
 

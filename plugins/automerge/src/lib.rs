@@ -6,7 +6,7 @@
 //! *Merge* is set union and loads no history. Loose changes take about ten times as much space as in a
 //! document, so once they outgrow it, an operation loads everything and *folds* it into one document ([`fold`]); a
 //! merge folds only near the size limits. Folding changes the bytes but not the meaning; equivalent states have
-//! equal *fingerprints* (heads, and unapplied changes). See `docs/decisions/automerge-state.md`.
+//! equal *fingerprints* (heads, and unapplied changes). See `docs/decisions/lattices.md`.
 //!
 //! *Limits*: a few hundred bytes can unpack to a book. A set's unpacked size is measured first ([`weight`]),
 //! and a set that could not be loaded within the budget is neither loaded nor accepted ([`limits`]).

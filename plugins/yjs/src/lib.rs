@@ -3,7 +3,7 @@
 //! States and operations are both Yjs updates in format v1, which `Y.applyUpdate` accepts as they are. A
 //! merge never builds a document. An update assigns content to ids, each a client and a clock, and lists the
 //! ids that are deleted; two updates are joined id by id. An operation is such a join, so a retry changes
-//! nothing. See `docs/decisions/yjs-state.md`.
+//! nothing. See `docs/decisions/lattices.md`.
 //!
 //! [`decode`] reads an update into a [`Document`], which holds the [`run`]s and deletions of each [`client`].
 //! [`encode`] writes it in a canonical form, and [`query`] answers queries. For one of them, [`order`] sorts the

@@ -1,4 +1,4 @@
-//! Logs a large body as a delta, and rebuilds it when the log is read (docs/decisions/deltas.md).
+//! Logs a large body as a delta, and rebuilds it when the log is read (docs/decisions/lattices.md).
 //!
 //! A delta's *base* is its key's latest body of at least [`BASE_BYTES_MIN`] bytes in the same log, unless the key
 //! was removed since. The writer and all readers follow that rule, and a checksum proves that they agree.

@@ -1,4 +1,4 @@
-"""Notices that a node hangs, and ends the attempts that wait for it; see docs/decisions/failover.md.
+"""Notices that a node hangs, and ends the attempts that wait for it; see docs/decisions/retries.md.
 
 While an attempt has no reply, its node is probed with `Now`. A node that answers is only slow, and keeps the
 attempt. The probes run in a task, or in a blocking client on a thread, which ends when nothing waits.

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Two states merge into the higher promise and the higher accepted state. Anti-entropy and rebalancing therefore
-//! carry Paxos state like any other. See `docs/decisions/atomic.md`.
+//! carry Paxos state like any other. See `docs/decisions/consensus.md`.
 
 use super::{Content, Register, RequestMark, Stamp, Version};
 use crate::base::id::{ActorId, Dot, Millis};

@@ -6,7 +6,7 @@
 //!
 //! Unlike a version vector, a set never claims a dot that it has not seen (R13). That matters when a client
 //! saw its own put but not the sibling before it, or when a fragment could not be joined with an earlier one
-//! (R5). See `docs/decisions/causal-contexts.md`.
+//! (R5). See `docs/decisions/retries.md`.
 
 use crate::base::id::{ActorId, Dot};
 

@@ -10,7 +10,7 @@
 //!
 //! The Merkle trees cover the ballots, but reads compare only the versions, so a vote causes no read repair.
 //!
-//! See `docs/decisions/checked-writes.md`.
+//! See `docs/decisions/consensus.md`.
 
 use super::acceptor::{History, UNFINISHED_MS};
 use super::{Ballot, KeyState};

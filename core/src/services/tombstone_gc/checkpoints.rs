@@ -12,7 +12,7 @@
 //! Only the GC coordinator remembers which actors a checkpoint replaces. After a restart or a change of
 //! coordinator the key is checkpointed again, which costs a write and loses nothing. A failed checkpoint is
 //! retried with exponential backoff. `writes/flows/lattice` performs the write, and
-//! `docs/decisions/lattice-retirement.md` explains why it is needed.
+//! `docs/decisions/lattices.md` explains why it is needed.
 //!
 //! A key with unmerged or quarantined operands, or with no live value, waits.
 

@@ -1,5 +1,5 @@
 //! Sends a large message as a byte delta from its *base*, which is the last one with the same subject in the same
-//! direction of its link (docs/decisions/deltas.md).
+//! direction of its link (docs/decisions/lattices.md).
 //!
 //! A connection delivers frames in order, so its ends agree on the bases without acknowledgements.
 //!

@@ -1,4 +1,4 @@
-//! Replaces the large item of a watch's reply with a delta (docs/decisions/deltas.md).
+//! Replaces the large item of a watch's reply with a delta (docs/decisions/lattices.md).
 //!
 //! One thread owns the bases and does all hashing and encoding, because services may share the event loop's thread.
 //!

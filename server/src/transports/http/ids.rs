@@ -1,6 +1,6 @@
 //! The request ids of HTTP writes.
 //!
-//! Replicated types store ids as runs of consecutive numbers (`docs/decisions/operations-once.md`), so ids keep
+//! Replicated types store ids as runs of consecutive numbers (`docs/decisions/retries.md`), so ids keep
 //! that layout where they can: a prefix of 8 bytes, and a counter.
 
 use hyper::header::HeaderName;

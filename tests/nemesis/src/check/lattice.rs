@@ -76,7 +76,7 @@ pub(super) fn check_counter(
     rules: &CheckParams,
 ) {
     // An increment that was sent twice, and applied on both sides of a network partition, counts once
-    // (docs/decisions/operations-once.md).
+    // (docs/decisions/retries.md).
     let possible = sums(history, |write| (write.outcome != Outcome::Refused).then_some(write.begin));
     let strict = sums(history, |write| (write.outcome.acked() && !write.sloppy).then_some(write.end));
     let acknowledged = sums(history, |write| write.outcome.acked().then_some(write.end));

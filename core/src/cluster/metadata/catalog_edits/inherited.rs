@@ -3,7 +3,7 @@
 //! Such catalogs spread by gossip, so two stopped nodes may each hold entries
 //! that the other lacks. After `migrate`, they have the same head but their own catalogs. Each node therefore
 //! proposes one decree with its entries, and the later revision of an entry wins, as it did under gossip.
-//! Once all nodes have done so, their metadata is equal. See `docs/decisions/migration.md`.
+//! Once all nodes have done so, their metadata is equal. See `docs/decisions/merges.md`.
 //!
 //! The head is computed from the members alone. One that depended on the catalog would fork the log, or let one
 //! node's catalog replace another's.

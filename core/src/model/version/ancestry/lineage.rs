@@ -2,7 +2,7 @@
 //!
 //! A causal context cannot serve as a lineage, because it may also cover dead writes that its client never saw
 //! (see `fill`). The common ancestor of two values is the value whose lineage equals the intersection of
-//! theirs. See `docs/decisions/ancestors.md`.
+//! theirs. See `docs/decisions/merges.md`.
 //!
 //! An *era* stands for history that a lineage does not list: a lineage that grew too long, or the unknown history
 //! of a version from before its keyspace kept ancestors. A client that resolves siblings of different eras begins

@@ -16,7 +16,7 @@ use crate::base::id::Dot;
 use crate::model::version::{DotSet, FIRST_ATTEMPTS, Siblings};
 
 /// A context stays exact unless filling saves more than this many spans. A filled context can remove a version
-/// from a replica before the write that replaced it arrives there (docs/decisions/causal-contexts.md).
+/// from a replica before the write that replaced it arrives there (docs/decisions/retries.md).
 const EXTRA_SPANS_MAX: usize = 8;
 
 /// Returns `client` with the dots that are dead in `state`, if that is much shorter. It never adds a live

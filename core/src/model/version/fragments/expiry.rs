@@ -1,4 +1,4 @@
-//! Expiry of a lattice's fragments. See `docs/decisions/lattice-expiry.md`.
+//! Expiry of a lattice's fragments. See `docs/decisions/lattices.md`.
 //!
 //! A join has the latest deadline of its operands, so an expired fragment must never be joined: its contents would
 //! return. Clocks differ, so a fragment has expired once the local clock *or the state's timestamp* has reached its
