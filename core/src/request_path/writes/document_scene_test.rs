@@ -196,6 +196,15 @@ impl Scene {
         self.put(&value, Basis::Context(editor.context.clone()), base, None)
     }
 
+    /// Saves a change with a time to live.
+    pub(super) fn save_for(&mut self, node: usize, editor: &Editor, change: &str, millis: u64) {
+        let mut put = self.edit(editor, change);
+        if let Operation::Put { ttl_ms, .. } = &mut put {
+            *ttl_ms = Some(millis);
+        }
+        self.send(node, &put);
+    }
+
     pub(super) fn patch(&mut self, change: &str) -> Operation {
         self.put(change, Basis::Unsaid, None, Some(PatchFormat::MergePatch))
     }

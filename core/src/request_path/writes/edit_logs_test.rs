@@ -233,6 +233,70 @@ fn resend_with_an_invalid_context_is_recognized() {
     assert_eq!(scene.heal(), "id=1");
 }
 
+#[test]
+fn base_alone_follows_the_writes_that_its_coordinator_has_missed() {
+    for is_reachable in [true, false] {
+        let scene = &mut Scene::new(&merge_at_write());
+        scene.update(0, "id=1");
+        for lagging in 0..3 {
+            scene.heal();
+            scene.cut_off(lagging);
+            let other = (lagging + 1) % 3;
+            let context = scene.read(other).context;
+            let checked = scene.put("id=1 tea=1", Basis::Unchanged(context), None, None);
+            scene.send(other, &checked);
+            if is_reachable {
+                scene.set_links(true);
+            }
+            let removal = scene.put("id=1", Basis::Unsaid, Some("id=1 tea=1".into()), None);
+            let is_reported = reply_to(scene, lagging, removal).merge.is_some_and(|it| it.report.is_unknown);
+            assert_eq!(is_reported, !is_reachable);
+            assert!(is_reported || scene.heal() == "id=1");
+            scene.heal();
+            scene.update(0, "tea=");
+        }
+    }
+}
+
+#[test]
+fn old_context_leaves_an_equal_new_document() {
+    let scene = &mut Scene::new(&merge_at_write());
+    scene.update(0, "id=1");
+    let ben = scene.read(0);
+    scene.delete(0);
+    scene.await_collection();
+    scene.update(0, "id=1");
+    let delete = Operation::Delete { basis: Basis::Context(ben.context), request_id: scene.request_id() };
+    scene.cluster.request(0, Level::One, delete);
+    assert_eq!(scene.heal(), "id=1");
+}
+
+#[test]
+fn longer_renewal_counts() {
+    check(merge_at_write(), "id=1", |scene, [a, b, _]| {
+        let ada = scene.split_at("id=1");
+        scene.save_for(a, &ada, "", 3_000);
+        scene.save_for(b, &ada, "", 600_000);
+        scene.heal();
+        scene.cluster.run_for(3_000);
+    });
+}
+
+#[test]
+fn edit_that_has_expired_on_one_side_is_kept_or_reported() {
+    for [a, b, c] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write());
+        let ada = scene.split_at("id=1");
+        scene.save_for(a, &ada, "eggs=1", 2_000);
+        scene.update(b, "tea=1");
+        scene.deliver(a, b);
+        scene.update(a, "milk=1");
+        scene.cluster.run_for(3_000);
+        scene.update(b, "jam=1");
+        assert!(scene.heal() == "eggs=1 id=1 jam=1 milk=1 tea=1" || is_guess(scene, c, Level::All));
+    }
+}
+
 fn has_log(scene: &Scene) -> bool {
     matches!(scene.stored(0), Some(KeyState::Causal(siblings)) if siblings.has_edit_log())
 }

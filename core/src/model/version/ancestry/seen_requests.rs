@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// How many of the newest writes a context names. Each takes 19 bytes of the token.
 const NEWEST_MAX: usize = 8;
-/// The same, together with the requests of writes that have yet to arrive.
+/// The same, together with the requests of creations, and of writes that have yet to arrive.
 pub(in crate::model::version) const SEEN_REQUESTS_MAX: usize = 2 * NEWEST_MAX;
 /// In a token, each request is a dot of [`FIRST_ATTEMPTS`] above this counter, where no attempt has one. A node that
 /// does not know these dots accepts them, whereas it would reject a token with a new field.
@@ -93,8 +93,9 @@ impl KeyState {
         let (KeyState::Causal(siblings), Some(Parent { lineage, .. })) = (self, parent) else {
             return SeenRequests::default();
         };
-        let mut by_age =
-            Vec::from_iter(siblings.newest_edits(seen, NEWEST_MAX).map(|(age, id)| (age, hash_of_edit(id))));
+        let mut edits = siblings.newest_edits(seen, NEWEST_MAX);
+        edits.sort_unstable();
+        let mut by_age = Vec::from_iter(edits.iter().map(|(age, id, _)| (*age, hash_of_edit(*id))));
         for (_, version) in siblings.iter() {
             let seen = version.requests().filter(|write| lineage.dots.contains(write.dot));
             by_age.extend(seen.take(NEWEST_MAX).map(|write| hash(write.mark)).enumerate());
@@ -106,6 +107,7 @@ impl KeyState {
                 requests.add_all([hash]);
             }
         }
+        requests.add_all(edits.iter().filter_map(|(.., creation)| creation.map(hash_of_edit)));
         for (_, version) in siblings.iter().filter(|(dot, _)| lineage.dots.contains(*dot)) {
             requests.add_all(version.unreceived_requests().0);
         }

@@ -2,31 +2,46 @@
 //!
 //! Ada's put is stored on a node that is cut off, and her retry elsewhere. She deletes the document, and then reaches the
 //! first node again. Only her context can tell it that she has seen the edit that it still shows.
+//!
+//! A creation is named by its request. Its edit id would also fit an equal document that was created after this one had
+//! been collected.
 
 use super::union::Part;
+use super::values::Value;
+use super::{Attempt, EditLog};
+use crate::base::id::Dot;
 use crate::model::version::{Context, DotSet, EditId, Siblings};
 
+impl EditLog {
+    fn is_creation(&self, dot: Dot) -> bool {
+        self.runs.iter().any(|run| run.first == dot && run.points[0].value == Value::Nothing)
+    }
+}
+
 impl Siblings {
-    /// Returns the ids of the last `count` edits of each actor that a client has `seen`, each with its age in edits.
+    /// Returns the ids of the last `count` edits of each actor that a client has `seen`. With each come its age in edits
+    /// and, if it may be a creation, the id of its request.
     pub(in crate::model::version) fn newest_edits(
         &self,
         seen: &DotSet,
         count: usize,
-    ) -> impl Iterator<Item = (usize, EditId)> {
+    ) -> Vec<(usize, EditId, Option<EditId>)> {
         let mut newest = Vec::new();
         for version in self.iter().filter(|(_, version)| version.log.is_some()) {
-            for attempts in
-                Part::of(version, None).log.attempts.chunk_by(|one, next| one.dot.actor == next.dot.actor)
-            {
-                let ids = attempts
-                    .iter()
-                    .rev()
-                    .filter(|attempt| seen.contains(attempt.dot))
-                    .map(|attempt| attempt.id);
-                newest.extend(ids.take(count).enumerate());
+            let log = Part::of(version, None).log;
+            for attempts in log.attempts.chunk_by(|one, next| one.dot.actor == next.dot.actor) {
+                let attempts = attempts.iter().rev().filter(|attempt| seen.contains(attempt.dot));
+                for (age, Attempt { dot, id, .. }) in attempts.take(count).enumerate() {
+                    let may_be_creation = log.deleted.contains(*dot) || log.is_creation(*dot);
+                    newest.push((age, *id, may_be_creation.then(|| self.id_of_request(*dot)).flatten()));
+                }
             }
         }
-        newest.into_iter()
+        newest
+    }
+
+    fn id_of_request(&self, dot: Dot) -> Option<EditId> {
+        self.mark_of(dot).map(EditId::of_mark)
     }
 
     /// Returns the dots of the versions of whose edits a client has seen this or another attempt.
@@ -37,7 +52,10 @@ impl Siblings {
                 continue;
             }
             let log = Part::of(entry, None).log;
-            let is_seen = |dot, id| context.seen.contains(dot) || context.requests.contains_edit(id);
+            let is_seen = |dot, id| {
+                let name = if log.is_creation(dot) { self.id_of_request(dot) } else { Some(id) };
+                context.seen.contains(dot) || name.is_some_and(|name| context.requests.contains_edit(name))
+            };
             let mut points = log.runs.iter().flat_map(|run| &run.points);
             if log.checkpoint.as_ref().is_none_or(|checkpoint| checkpoint.tips.within(&context.seen))
                 && points.all(|point| !point.has_unlisted)

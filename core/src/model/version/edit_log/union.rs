@@ -90,7 +90,16 @@ impl EditLog {
     pub(crate) fn unexpired<'a>(versions: impl Iterator<Item = &'a (Dot, Version)>, now: Millis) -> EditLog {
         let (expired, live): (Vec<_>, Vec<_>) = versions.partition(|(_, version)| version.is_expired(now));
         let mut log = EditLog::of(live.into_iter());
-        expired.iter().for_each(|(_, version)| log.forget_until(version.stamp));
+        for entry @ (_, version) in expired {
+            log.forget_until(version.stamp);
+            // The document goes on without these edits, so a join with one that has renewed them is a guess.
+            if !log.contained().is_empty() {
+                let dots = Part::of(entry, None).log.contained();
+                if !dots.within(&log.contained()) {
+                    log.forgotten.join(&dots);
+                }
+            }
+        }
         log
     }
 

@@ -4,7 +4,7 @@ use super::stages::{Standing, Work};
 use super::{Document, FlowContext, Logged, Read, Stage, Step, Write, step_deadline};
 use crate::model::quorum::{Count, Scope};
 use crate::model::request::Problem;
-use crate::model::version::{Context, DotSet, KeyState, Lineage, Siblings};
+use crate::model::version::{Context, DotSet, KeyState, Lineage, Shown, Siblings};
 use crate::request_path::attempt::find_edit;
 
 impl Document {
@@ -73,7 +73,8 @@ impl Document {
             is_behind,
             is_current,
             must_wait: may_be_awaited || (is_behind && !has_log),
-            is_beyond_memory: log.may_have_forgotten(&edits, &known),
+            is_guess: log.may_have_forgotten(&edits, &known)
+                || (cx.write.has_only_base() && !self.has_read_quorum),
             has_log,
         };
         let work = Work::new(cx.write, state, wall, standing);
@@ -107,8 +108,8 @@ impl Document {
 
 /// Returns the read that fetches what this node lacks, if the put needs one.
 fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
-    // A patch must edit the latest value.
-    if !(is_behind || cx.write.is_patch()) {
+    // A patch must edit the latest value. A base alone does not say which writes it has.
+    if !(is_behind || cx.write.is_patch() || cx.write.has_only_base()) {
         return None;
     }
     let read = Read::of_quorum(cx.write, cx.write.early_deadline(cx.ctx));
@@ -121,6 +122,14 @@ fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
 }
 
 impl Write {
+    /// Returns whether the put's base stands in for its context.
+    fn has_only_base(&self) -> bool {
+        self.context.as_ref().is_some_and(|context| {
+            let has_value = context.parent.as_ref().is_some_and(|it| matches!(it.shown, Shown::Value(_)));
+            has_value && context.edits().is_empty()
+        })
+    }
+
     /// Returns whether this is a put whose client had exactly the stored version, which is the usual case.
     fn is_up_to_date(&self, siblings: &Siblings) -> bool {
         let Some(context) = self.context.as_ref().filter(|_| !self.is_patch()) else { return false };

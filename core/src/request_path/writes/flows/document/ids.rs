@@ -2,9 +2,9 @@
 
 use super::{Change, Write};
 use crate::base::id::Millis;
-use crate::model::request::{Basis, Operation, Problem};
+use crate::model::request::{Basis, Operation, Problem, Request};
 use crate::model::version::edit_log::EditLog;
-use crate::model::version::{Context, EditId, KeyState, Parent};
+use crate::model::version::{Context, EditId, KeyState, Parent, Shown};
 use crate::request_path::attempt::of_sibling;
 use crate::runtime::draft::Issued;
 
@@ -46,6 +46,17 @@ impl Write {
             || self.is_patch()
             || self.condition.is_some()
             || self.merge_options().update.is_some()
+            || self.is_renewal()
+    }
+
+    /// Returns whether the put only gives the value that its client has read a new time to live.
+    fn is_renewal(&self) -> bool {
+        let (Some(Request { operation: Operation::Put { value, .. }, .. }), Some(context)) =
+            (&self.request, &self.context)
+        else {
+            return false;
+        };
+        self.change.has_ttl() && context.parent.as_ref().is_some_and(|it| it.shown == Shown::of(Some(value)))
     }
 
     /// Returns whether this is a put whose client has found no trace of the key.

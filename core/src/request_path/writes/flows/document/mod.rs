@@ -37,6 +37,8 @@ pub(crate) struct Document {
     client_seen: DotSet,
     /// Whether all nodes have been read that could have the client's writes.
     has_searched: bool,
+    /// Whether a read has reached R primaries.
+    has_read_quorum: bool,
     /// Whether the patch has compared its session with the key.
     has_sought_session: bool,
     /// The session of a patch, while this node may lack writes of it that another has.
@@ -72,6 +74,7 @@ impl Document {
         Document {
             client_seen: write.seen(),
             has_searched: false,
+            has_read_quorum: false,
             has_sought_session: false,
             awaited_session: None,
             stage: Stage::Admitting { has_read: write.condition.is_some() || write.checked.is_some() },
@@ -80,7 +83,8 @@ impl Document {
 
     pub(super) fn step(&mut self, cx: &mut FlowContext, input: Input) -> Result<Step, Problem> {
         if let Input::Read(read) = input {
-            self.has_searched = read.quorum.is_ok() && cx.silent_nodes(read).is_empty();
+            self.has_read_quorum = read.quorum.is_ok();
+            self.has_searched = self.has_read_quorum && cx.silent_nodes(read).is_empty();
             self.awaited_session.take_if(|_| read.quorum.is_ok() && read.caught_up.is_ok());
         }
         match (std::mem::replace(&mut self.stage, Stage::Ready), input) {
