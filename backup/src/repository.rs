@@ -26,7 +26,8 @@ const COMPRESSION_LEVEL: i32 = 1;
 const COPYING_LEVEL: i32 = -1_000;
 /// The number and size of the evenly spaced pieces that show whether an object shrinks.
 const SAMPLE: (usize, usize) = (16, 4 << 10);
-/// How many segments are worked on at once.
+/// How many segments are worked on at once. A process holds the runs and directory listings of only these, and
+/// `create` and `prune` also hold the listing of `data`.
 pub(crate) const CONCURRENCY: usize = 4;
 
 /// The backups at one location.
