@@ -1,4 +1,7 @@
 // What must hold with every library. Times are reported but not asserted, because they depend on the machine.
+//
+// An edit is acknowledged when Hocuspocus's provider has no unsynced changes, or when automerge-repo's remote heads
+// include it. y-websocket has no acknowledgements, so it must keep what a get returned before the next save.
 
 import assert from "node:assert/strict";
 import { typeDuring, typeSlowly } from "./fixture.js";

@@ -1,7 +1,7 @@
 //! Scenario tests that replay bug reports from other systems against production nodes.
 //!
 //! Each scenario must pass, and must fail when its matching mutant is enabled. The random runs in `sim/` look
-//! for the same bugs.
+//! for the same bugs. The tests in `core/src/services/transfer` replay more such reports.
 
 use crate::properties::{Check, violated};
 use crate::sim::Options;

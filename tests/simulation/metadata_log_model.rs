@@ -8,7 +8,8 @@
 //!
 //! A step delivers a proposer's request to one node, and delivers or drops the vote. Any request may be
 //! repeated, including the first phase's after the second's. A late vote needs no step of its own, because a
-//! proposer that gets it early may wait. Time, change requests and recovery are not modelled.
+//! proposer that gets it early may wait. Time, change requests, recovery and the cluster's first decree are not
+//! modelled.
 
 use bytes::Bytes;
 use merganser_core::base::id::{DiskId, Millis, NodeId};

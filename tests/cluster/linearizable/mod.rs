@@ -2,6 +2,8 @@
 //! Porcupine, a linearizability checker. It must accept the first and reject the second.
 //!
 //! It must also accept the checked writes, without the gets, of three more keyspaces that get no other writes.
+//!
+//! Nodes are killed, paused and partitioned, one loses its disk, and a fourth joins and leaves.
 
 mod workload;
 

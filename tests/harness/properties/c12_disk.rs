@@ -1,4 +1,5 @@
-//! C12: a disk can be reopened and contains every write that storage reported as synced.
+//! C12: a disk can be reopened and contains every write that storage reported as synced. No healthy disk is
+//! abandoned.
 //!
 //! The checker tracks the writes that a node submits for syncing and their completions, and compares them
 //! with the disk after any process or machine crash. Unsynced writes are not checked. The storage crate tests

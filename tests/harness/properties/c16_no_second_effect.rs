@@ -4,6 +4,8 @@
 //! value was acknowledged. In an `lww` keyspace, it is a request that gets another, winning dot after a later
 //! write began and was acknowledged. Nor may a first attempt outlive a retry that was stored without knowing it.
 //!
+//! For a retry that is marked as one, this holds however many writes have followed.
+//!
 //! C15 covers operations on built-in types.
 
 use super::{Check, Final, violated};

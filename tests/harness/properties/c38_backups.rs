@@ -4,6 +4,9 @@
 //!   that such a write had deleted or replaced. A local backup holds what a read of a local majority would see.
 //! - C39: a restored keyspace equals its backup. Later writes lose nothing of it, and what is deleted stays so.
 //! - C40: a committed backup stays readable and unchanged until it is pruned. `sim/backups/store.rs` checks this.
+//!
+//! C38 covers the writes of all datacenters, in each keyspace that the backup does not report as failed. Of a failed
+//! keyspace, C40 requires the previous backup's copy.
 
 use super::{Check, c28_listings, violated};
 use crate::history::{History, KeyIndex};

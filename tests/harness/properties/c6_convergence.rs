@@ -1,8 +1,10 @@
-//! C6, convergence: once faults stop and every key was read at every replica, all replicas are equal.
+//! C6, convergence: once faults stop, all replicas become equal without anybody reading them.
 //!
 //! Causal and `lww` states must be byte-equal. Lattice states must have equal causality and an equal join of
-//! their fragments, however much each replica has merged (R10). The check relies on read repair, not on
-//! anti-entropy.
+//! their fragments, however much each replica has merged (R10).
+//!
+//! `sim/settle.rs` limits the time, and requires repair traffic to stop afterwards. `sim/trees.rs` compares the Merkle
+//! trees with the disks.
 
 use super::{Check, Final, c1_no_lost_ack::ids_of, violated};
 use crate::history::{END, History, KeyIndex};

@@ -22,7 +22,34 @@
 //!
 //! The simulator calls these checkers with the history, states and replies, and they return [`Violation`]s.
 //!
-//! `exemptions` lists the cases that a checker may excuse.
+//! `exemptions` lists the cases that a checker may excuse. A client has "seen" what it was shown, never what a context
+//! claims.
+//!
+//! These properties check the rules of `docs/internals/rules.md`. `docs/internals/testing.md` has a table for the
+//! guarantees.
+//!
+//! | Rule | Properties |
+//! |---|---|
+//! | R3 | C21 |
+//! | R5 | C15 |
+//! | R7 | C19 |
+//! | R8 | C4 |
+//! | R9 | C24 |
+//! | R10 | C6 |
+//! | R13 | C5 |
+//! | R14 | C17 |
+//! | R15 | C10, C20 |
+//! | R16 | C13 |
+//! | R17 | C8 |
+//! | R18 | C18, C25, C31 |
+//! | R19 | C15, C16, C57 |
+//! | R20 | C34 |
+//! | R21 | C35 |
+//! | R22 | C37 |
+//! | R23 | C46, C57 |
+//! | R24 | C48 to C52 |
+//! | R25 | C54 to C56 |
+//! | R26 | C29, C58 |
 
 pub mod c10_lww_maximum;
 pub mod c11_plugins;

@@ -1,4 +1,6 @@
 //! Describes the versions and merges of documents in the trace, so that a wrong join can be followed by hand.
+//!
+//! `grep ' dc key 0 '` lists the versions of key 0 with their earlier writes. The `dm` lines show each merge's steps.
 
 use super::world::World;
 use crate::document::Document;

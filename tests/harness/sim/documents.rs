@@ -1,7 +1,11 @@
 //! Clients that edit documents in a keyspace that merges at write, and the options of the profiles
 //! `documents` and `json`.
 //!
-//! This module plans their requests, and passes the replies to the checker of C46.
+//! This module plans their requests, and passes the replies to the checker of C46. If each datacenter has one
+//! coordinator, C46 also requires that no read is unresolved, and that an edit of another field changes no winner.
+//!
+//! `documents` uses a test plugin that counts each edit, because `json-merge` would hide most edits that are applied
+//! twice. `json` uses the real plugin. Its clients resolve no siblings, so a lost base shows at the end of the run.
 
 use super::bug::Bug;
 use super::clients::Attempt;
@@ -99,7 +103,10 @@ impl Options {
         }
     }
 
-    /// Adds removals of fields, resends without ids, and bursts.
+    /// Adds removals of fields, resends without ids, and bursts, which all expose a wrong order of edits.
+    ///
+    /// An edit beats a concurrent removal, so a removal that is replayed too early is undone. Only its edit id shows
+    /// that a resent put is a second attempt. A burst leaves many abandoned attempts in one version.
     fn tune_edits(&mut self) {
         let rng = &mut SeededRng::new(self.seed).fork(41);
         self.removal_permille = rng.below(3) * 150;

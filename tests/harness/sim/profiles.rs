@@ -1,6 +1,15 @@
 //! The workload profiles, each of which adjusts the drawn options to explore one kind of run.
 //!
 //! A profile that has a module of its own, such as `datacenters`, adjusts them there.
+//!
+//! Ordinary seeds, which have no profile, leave out the following:
+//!
+//! - Retries of acknowledged writes, and `retry_of_ms_ago` outside documents (`repeats`).
+//! - Queued membership changes (`moves`), and the loss of several members at once (`losses`).
+//! - Datacenters and changes of N (`datacenters`).
+//! - Truncations, restores of dropped keyspaces, and users (`administration`).
+//! - Merging at write (`documents`, `json`), and isolated coordinators (`isolations`).
+//! - Atomic keyspaces (`atomic`), and the linearizability of checked writes (`checked`).
 
 use super::faults::FaultKind;
 use super::options::Options;

@@ -1,5 +1,7 @@
 //! A corpus of broken and lawful merges, which measures what the checker finds with its default settings.
 //!
+//! The checker must report each broken merge under the expected law, and find nothing in the lawful ones.
+//!
 //! The merges are native functions, so the tests need no Wasm toolchain; a panic stands for a trap.
 //! `tests/laws.rs` checks compiled plugins.
 

@@ -62,7 +62,8 @@ impl Options {
         (self.keyspaces, self.watchers, self.conflict_log) = (ATOMIC | LWW, 0, 0);
     }
 
-    /// Makes the clients use checked writes and gets alone, in a keyspace that is not atomic.
+    /// Makes the clients use checked writes and gets alone, in a keyspace that is not atomic. The gets may be
+    /// stale, but must show only what was chosen.
     pub(in crate::sim) fn tune_for_checked(&mut self, rng: &mut SeededRng) {
         self.tune_for_atomic(rng);
         self.use_checked_writes(rng);
@@ -100,6 +101,7 @@ impl Options {
         (self.keyspaces, self.keys, self.clients) = (ATOMIC | LWW, rng.between(1, 3), rng.between(2, 6));
         (self.type_reads_percent, self.delete_permille) = (rng.between(20, 70), rng.between(50, 600));
         (self.blind_permille, self.condition_permille) = (rng.between(50, 500), rng.between(100, 500));
+        // The window is short, so that keys are collected during a run.
         // A retry without a base revision is uncertain unless the window exceeds the clocks' allowed skew.
         self.retry_window_ms = [1, 30, 700, 2_000][rng.below(4) as usize];
         (self.read_quorum, self.write_quorum) = (self.replicas / 2 + 1, self.replicas / 2 + 1);

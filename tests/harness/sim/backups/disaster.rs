@@ -2,6 +2,7 @@
 //!
 //! C38 and C40 hold throughout. Once the advice has been followed, a backup of all keyspaces must succeed, and any
 //! remaining backup must be restorable (C39), also one that was taken of more nodes or datacenters.
+//! Until a loss is declared, a backup must fail rather than lack a write of the destroyed machines.
 
 use super::restore::EXTEND_TTL_MS;
 use super::store::{Contents, decoded};

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Two lost disks exceed what W = 2 tolerates. But a write that follows the first kill needs a survivor, and the
-//! earlier ones are awaited. So no acknowledged write may be lost, and no read may be stale.
+//! earlier ones are awaited. So no acknowledged write may be lost, and no read may be stale. That excludes
+//! the atomic keys that are written meanwhile (docs/reference/limitations.md, P9).
 
 use super::{Fault, inflict::Nemesis, operator::Operator};
 use crate::cluster::network;
