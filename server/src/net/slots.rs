@@ -2,6 +2,9 @@
 //!
 //! Anyone may take a free slot. When none is free, a connection can evict one of the user who has the most, or else a less
 //! important one of its own user. One user can therefore fill an idle node, but cannot keep others out.
+//!
+//! A connection counts against the user of its latest call. One that gets no slot stays unauthenticated, and is closed
+//! when its time to authenticate ends.
 
 use crate::observability::metrics::Metrics;
 use parking_lot::Mutex;

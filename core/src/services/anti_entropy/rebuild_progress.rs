@@ -1,5 +1,5 @@
 //! Estimates how far a rebuild is, from a sample of this node's slots. Keyspaces count as equally large, because the
-//! size of what is missing is unknown.
+//! size of what is missing is unknown. After a restart of the node, the estimated time left is too short.
 
 use super::AntiEntropy;
 use super::tree::branch_of;

@@ -9,7 +9,8 @@
 //! has held, so a proposed marker can be withdrawn, and it is never packed.
 //!
 //! A full node never refuses a `Close`. It also keeps the markers of rounds that timed out after the `Hold`,
-//! because other members may have dropped the tombstone.
+//! because other members may have dropped the tombstone. Rounds that are under way can therefore exceed the limit by a
+//! few hundred kilobytes.
 
 mod bucket;
 mod cohorts;
