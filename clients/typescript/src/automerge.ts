@@ -66,7 +66,8 @@ export class AutomergeRemote {
    * Sends the changes that the cluster lacks, and returns `doc` with those that it lacked. Pass `Automerge.init()` to
    * load a document. Syncs may overlap, and the result includes the edits that were made in the meantime. After any
    * failure, `doc` is untouched and the sync can be repeated. If the cluster refuses a change, the sync stores those
-   * that do not depend on it, and then fails. It fails with `NotFound` if the document was deleted.
+   * that do not depend on it, and then fails. It fails with `NotFound` if the document was deleted. Changes
+   * that still wait for a dependency are stored too.
    */
   async sync<T>(doc: Automerge.Doc<T>, options?: ReadOptions & WriteOptions): Promise<Automerge.Doc<T>> {
     const heads = Automerge.getHeads(doc);

@@ -23,6 +23,7 @@ import { isTemporary } from "./retry.js";
 
 /** How long a record lasts after its document was last opened or closed, or was found deleted. */
 const RECORD_MS = 365 * 24 * 3_600_000;
+/** How long an open room waits for the record's primaries. It then uses what it knows or can reach of the record. */
 const READ_MS = 2000;
 /** Longer than one attempt, so that the client can leave a silent node. */
 const WRITE_MS = 4000;

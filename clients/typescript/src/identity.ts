@@ -8,7 +8,8 @@
 // That save waits for the record's write. Reads do not, so other failed writes are retried in the background.
 //
 // Only a read that counted no fallback replica can be the basis of a proof. A gateway with sloppy quorums therefore
-// saves first and records later, and remembers which ids a primary has had.
+// saves first and records later, and remembers which ids a primary has had. Until it has recorded the document, it
+// notices a delete only by the tombstone, or if it has seen the document on a primary and all primaries answer.
 //
 // After an invalid context, any id of a deleted mark undoes all recorded deletes of the name, because an import may
 // bring back as little as a template. A new document with the same template is no such import: its gateway has recorded
@@ -38,6 +39,7 @@ import { isTemporary } from "./retry.js";
 
 const MARK_IDS_MAX = 16;
 const CLOSE_MS = 10_000;
+/** The average pause before an open room retries a record that it could not store. It tries once more as it closes. */
 const RETRY_MS = 5000;
 
 /** A room's first save, before it is made. */
