@@ -77,9 +77,9 @@ pub enum Exemption {
     MergeNotLogged,
     /// limitations.md, "Documents": a put waited for half of its timeout.
     BusyDocument,
-    /// api.md, "Retries": the retry may have reached no replica that had its first attempt.
+    /// retries.md, "Limits": the retry may have reached no replica that had its first attempt.
     FirstAttemptUnreachable,
-    /// api.md, "Retries": the key had replaced too many later versions to remember the first attempt, and the retry was
+    /// retries.md, "Limits": the key had replaced too many later versions to remember the first attempt, and the retry was
     /// not marked or was stored by a node that had missed that attempt.
     FirstAttemptForgotten,
     /// P4: a retry did not say that it was one.

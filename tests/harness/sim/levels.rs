@@ -67,7 +67,7 @@ impl World {
     /// Returns the quorum with which the condition of a client's write was checked: R in the coordinator's
     /// datacenter. That is unknown if the level is not local, or a retry went to another datacenter.
     ///
-    /// See limitations.md, "Datacenters": "Conditions read only their own datacenter".
+    /// See limitations.md, "Datacenters".
     pub(super) fn condition_quorum(&self, attempt: usize) -> Quorum {
         let Attempt { op, entry, request, .. } = &self.attempts[attempt];
         let is_elsewhere = |other: &Attempt| other.op == *op && other.entry.datacenter != entry.datacenter;
