@@ -41,8 +41,6 @@ pub(crate) struct Guest {
     all_bytes_max: u64,
     /// The total size of this call's memories.
     own_bytes: u64,
-    /// Whether the call may write a line. Otherwise that takes all its fuel.
-    pub(crate) may_log: bool,
     /// `None` if the call's lines are discarded.
     log_rate: Option<Arc<LogRate>>,
     /// The lines that were logged, each with its level.
@@ -75,7 +73,6 @@ impl Guest {
             all_bytes,
             all_bytes_max: limits.guest_bytes_max(),
             own_bytes: 0,
-            may_log: true,
             log_rate,
             lines: Vec::new(),
             backtrace: Vec::new(),
@@ -202,7 +199,7 @@ pub(crate) fn add_log(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         };
         let left = store.get_fuel()?;
         store.set_fuel(left.saturating_sub(LOG_CALL_FUEL + bytes * LOG_BYTE_FUEL))?;
-        if left <= LOG_CALL_FUEL + bytes * LOG_BYTE_FUEL || !store.data().may_log {
+        if left <= LOG_CALL_FUEL + bytes * LOG_BYTE_FUEL {
             return Err(Trap::OutOfFuel.into());
         }
         store.data_mut().log(level, line);

@@ -377,8 +377,8 @@ impl Host {
         }
     }
 
-    /// Like [`Host::call_briefly`], but never waits, and gives up on a call that logs or needs more than
-    /// [`INLINE_MEMORY_BYTES_MAX`]. A failure says nothing about the plugin, so make the call again in full.
+    /// Like [`Host::call_briefly`], but never waits, discards log lines, and allows only [`INLINE_MEMORY_BYTES_MAX`]. A
+    /// failure says nothing about the plugin, so make the call again in full. Only a trusted module is sure to be quick.
     pub fn call_inline(
         &self,
         plugin: &PluginHash,
@@ -528,9 +528,7 @@ impl Host {
             Purpose::Inline(less) => (fuel.min(less), memory_bytes.min(INLINE_MEMORY_BYTES_MAX)),
             _ => (fuel, memory_bytes),
         };
-        let mut guest =
-            Guest::new(*hash, memory_bytes, &self.limits, Arc::clone(&self.guest_bytes), log_rate);
-        guest.may_log = !matches!(purpose, Purpose::Inline(_));
+        let guest = Guest::new(*hash, memory_bytes, &self.limits, Arc::clone(&self.guest_bytes), log_rate);
 
         let mut store = Store::new(compiled.pre.engine(), guest);
         store.limiter(|guest| guest);

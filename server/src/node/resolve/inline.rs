@@ -3,10 +3,13 @@
 //! Fuel bounds each call, and a time limit bounds all those of one iteration. A call that does not succeed here goes to
 //! the workers, so the answer is the same either way. To spare such attempts, only inputs are tried that are no larger
 //! than one which was short on a worker.
+//!
+//! Only built-in modules run here. Fuel is checked in calls and loops, so a hostile module could run for seconds while
+//! it returns from a deep recursion.
 
 use super::lanes::Job;
 use super::steps::{self, Outcome};
-use merganser_plugin_host::{Call, Failure, Host, INLINE_MEMORY_BYTES_MAX, PluginHash};
+use merganser_plugin_host::{Call, Host, INLINE_MEMORY_BYTES_MAX, PluginHash, find_embedded};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -28,22 +31,19 @@ struct State {
     limits: HashMap<(PluginHash, Discriminant<Call>), usize>,
     /// The time that the calls of this iteration have taken.
     micros: u64,
-    /// The engine has failed on the event loop's thread, which no new one can replace.
-    is_off: bool,
 }
 
 impl Inline {
     /// Returns the outcome of a job, if it is short and succeeds.
     pub(super) fn run(&self, host: &Host, plugin: PluginHash, job: &Job) -> Option<Outcome> {
         let (kind, mut state) = ((plugin, discriminant(&job.call)), self.0.lock());
-        if state.is_off || state.micros >= ITERATION_MICROS_MAX || job.bytes >= *state.limits.get(&kind)? {
+        if state.micros >= ITERATION_MICROS_MAX || job.bytes >= *state.limits.get(&kind)? {
             return None;
         }
         let mut has_failed = false;
         let step = |call: &Call, used: u64| {
             let result = host.call_inline(&plugin, call, FUEL.saturating_sub(used));
             has_failed |= result.0.is_err();
-            state.is_off |= matches!(result.0, Err(Failure::Host(_)));
             result
         };
         let outcome = steps::run(host.world(&plugin), host.limits(), &job.call, job.conflict.as_ref(), step);
@@ -57,7 +57,7 @@ impl Inline {
     /// Learns from a job that a worker has run.
     pub(super) fn observe(&self, plugin: PluginHash, job: &Job, Outcome { answer, stats, .. }: &Outcome) {
         let is_small = stats.memory_bytes <= INLINE_MEMORY_BYTES_MAX && job.bytes <= INPUT_BYTES_MAX;
-        if answer.is_ok() && stats.fuel < FUEL && is_small {
+        if answer.is_ok() && stats.fuel < FUEL && is_small && find_embedded(plugin).is_some() {
             let mut state = self.0.lock();
             let limit = state.limits.entry((plugin, discriminant(&job.call))).or_default();
             *limit = (*limit).max(job.bytes + 1);
@@ -66,11 +66,6 @@ impl Inline {
 
     pub(super) fn end_iteration(&self) {
         self.0.lock().micros = 0;
-    }
-
-    /// Forgets the modules that are no longer loaded.
-    pub(super) fn keep_loaded(&self, host: &Host) {
-        self.0.lock().limits.retain(|(plugin, _), _| host.contains(plugin));
     }
 }
 
@@ -114,5 +109,9 @@ mod tests {
         assert_eq!(run("{}"), None);
         inline.end_iteration();
         assert_eq!(run("{}"), Some(Ok(Answer::Valid)));
+
+        let (upload, job) = (PluginHash([1; 32]), validation("{}"));
+        inline.observe(upload, &job, &inline.run(&host, plugin, &job).unwrap());
+        assert!(inline.0.lock().limits.keys().all(|(module, _)| *module == plugin));
     }
 }

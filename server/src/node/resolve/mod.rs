@@ -6,7 +6,7 @@
 //!   Effect::KeepPlugins ────────────────────────────────────▶ loader ─▶ Host::keep
 //! ```
 //!
-//! A short call runs `inline` instead, on the event loop.
+//! A short call of a built-in module runs `inline` instead, on the event loop.
 //!
 //! Lanes are served round-robin. Neither one lane nor all slow lanes together can occupy all workers, and one
 //! lane cannot fill the queue, so a plugin that loops delays only its own keyspace (P7). One more thread runs
@@ -427,7 +427,6 @@ impl Shared {
             hashes.iter().copied().chain(built_in).map(|hash| format!("{hash:?}")).collect();
         self.metrics.plugin_calls_by_module.keep(|module| kept.contains(module));
         self.claims.set(hashes.iter().map(|hash| convert::hash(*hash)).collect(), &self.host);
-        self.inline.keep_loaded(&self.host);
     }
 
     /// Records the outcome of a key's call, and returns whether to report it to the breaker. Repeated
