@@ -235,27 +235,18 @@ fn resend_with_an_invalid_context_is_recognized() {
 
 #[test]
 fn base_alone_follows_the_writes_that_its_coordinator_has_missed() {
-    for is_reachable in [true, false] {
-        let scene = &mut Scene::new(&merge_at_write());
-        scene.update(0, "id=1");
-        for lagging in 0..3 {
-            scene.heal();
-            scene.cut_off(lagging);
-            let other = (lagging + 1) % 3;
-            let context = scene.read(other).context;
-            let checked = scene.put("id=1 tea=1", Basis::Unchanged(context), None, None);
-            scene.send(other, &checked);
-            if is_reachable {
-                scene.set_links(true);
-            }
-            let removal = scene.put("id=1", Basis::Unsaid, Some("id=1 tea=1".into()), None);
-            let is_reported = reply_to(scene, lagging, removal).merge.is_some_and(|it| it.report.is_unknown);
-            assert_eq!(is_reported, !is_reachable);
-            assert!(is_reported || scene.heal() == "id=1");
-            scene.heal();
-            scene.update(0, "tea=");
-        }
-    }
+    check(merge_at_write(), "id=1", |scene, [a, b, _]| {
+        scene.update(a, "id=1");
+        scene.cut_off(a);
+        let context = scene.read(b).context;
+        let checked = scene.put("id=1 tea=1", Basis::Unchanged(context), None, None);
+        scene.send(b, &checked);
+        let removal = scene.put("id=1", Basis::Unsaid, Some("id=1 tea=1".into()), None);
+        let refused = scene.cluster.request(a, Level::One, removal.clone());
+        assert!(matches!(refused, Outcome::Failed(Problem::Stale { .. })), "{refused:?}");
+        scene.set_links(true);
+        scene.send(a, &removal);
+    });
 }
 
 #[test]
@@ -283,17 +274,20 @@ fn longer_renewal_counts() {
 }
 
 #[test]
-fn edit_that_has_expired_on_one_side_is_kept_or_reported() {
-    for [a, b, c] in ORDERS {
-        let scene = &mut Scene::new(&merge_at_write());
-        let ada = scene.split_at("id=1");
-        scene.save_for(a, &ada, "eggs=1", 2_000);
-        scene.update(b, "tea=1");
-        scene.deliver(a, b);
-        scene.update(a, "milk=1");
-        scene.cluster.run_for(3_000);
-        scene.update(b, "jam=1");
-        assert!(scene.heal() == "eggs=1 id=1 jam=1 milk=1 tea=1" || is_guess(scene, c, Level::All));
+fn edit_that_has_expired_on_one_side_is_kept() {
+    for has_seen_tea in [false, true] {
+        check(merge_at_write(), "eggs=1 id=1 jam=2 milk=1 tea=1", |scene, [a, b, _]| {
+            let ada = scene.split_at("id=1");
+            scene.save_for(a, &ada, "eggs=1", 2_000);
+            scene.update(b, "tea=1");
+            scene.deliver(a, b);
+            if has_seen_tea {
+                scene.deliver(b, a);
+            }
+            scene.update(a, "milk=1");
+            scene.cluster.run_for(3_000);
+            scene.count(b, "jam", 2);
+        });
     }
 }
 

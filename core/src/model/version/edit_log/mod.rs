@@ -191,6 +191,9 @@ impl EditLog {
     pub(crate) fn append(&mut self, edit: Edit) {
         let Edit { attempt, previous, kind, stamp, mut seen, before, after } = edit;
         let dot = attempt.dot;
+        if kind.is_complete() && before != Before::Nothing {
+            seen = seen.minus(&self.expired());
+        }
         self.list(attempt, stamp);
         let index = self.runs.partition_point(|run| run.first < dot);
         let continued = self.runs[..index].last_mut().filter(|run| {
@@ -217,6 +220,17 @@ impl EditLog {
         };
         let points = vec![point(dot.counter - 1, before), point(dot.counter, self.values.add(Some(after)))];
         self.runs.insert(index, Run { first: dot, kind, stamp, seen, points });
+    }
+
+    /// Returns the edits that the key names, but that have expired before a put could merge them. Another side may have
+    /// renewed them, so later edits must not claim to have them.
+    fn expired(&self) -> DotSet {
+        if self.forgotten.is_empty() {
+            return DotSet::new();
+        }
+        let lacking = self.forgotten.minus(&self.contained()).minus(&self.deleted);
+        let complete = self.runs.iter().filter(|run| run.kind.is_complete());
+        complete.fold(lacking, |lacking, run| lacking.minus(&run.seen))
     }
 
     /// Returns an editor's last save, if that is the `base` of its next. An editor's values differ little from each other,

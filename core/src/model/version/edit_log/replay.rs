@@ -197,12 +197,14 @@ impl EditLog {
 }
 
 impl Plan {
-    /// Returns `None` if a delta is malformed.
+    /// Returns `None` if a delta is malformed, or if the document used to be far larger than the plan has assumed.
     fn restore(self, values: &mut Values) -> Option<Replay> {
         let mut needed = Vec::from_iter(self.merges.iter().flat_map(|(_, before, after)| [*before, *after]));
         needed.sort_unstable();
+        needed.dedup();
+        let mut bytes_left = 2 * RESTORED_BYTES_MAX;
         for value in needed {
-            values.restore(value);
+            bytes_left = bytes_left.checked_sub(values.restore(value).map_or(0, |it| it.len()))?;
         }
         let bases = self.merges.iter().map(|(_, before, _)| base(values, *before)).collect();
         let mut restored: Vec<Replayed> = Vec::new();

@@ -92,12 +92,9 @@ impl EditLog {
         let mut log = EditLog::of(live.into_iter());
         for entry @ (_, version) in expired {
             log.forget_until(version.stamp);
-            // The document goes on without these edits, so a join with one that has renewed them is a guess.
-            if !log.contained().is_empty() {
-                let dots = Part::of(entry, None).log.contained();
-                if !dots.within(&log.contained()) {
-                    log.forgotten.join(&dots);
-                }
+            let kept = log.contained();
+            if !kept.is_empty() {
+                log.forgotten.join(&Part::of(entry, None).log.contained().minus(&kept));
             }
         }
         log

@@ -73,8 +73,7 @@ impl Document {
             is_behind,
             is_current,
             must_wait: may_be_awaited || (is_behind && !has_log),
-            is_guess: log.may_have_forgotten(&edits, &known)
-                || (cx.write.has_only_base() && !self.has_read_quorum),
+            is_beyond_memory: log.may_have_forgotten(&edits, &known),
             has_log,
         };
         let work = Work::new(cx.write, state, wall, standing);
@@ -94,6 +93,10 @@ impl Document {
         cx.write.check_is_new(cx.ctx, cx.cluster_view, state)?;
         if is_rerun && !is_current {
             // If a missing write is an earlier attempt, this value has the edit twice, and no join could undo that.
+            return Err(Problem::Stale { missing: Vec::new() });
+        }
+        if cx.write.has_only_base() && !self.has_read_quorum {
+            // The base may have a checked write that this node lacks, and that a replay would apply after the put.
             return Err(Problem::Stale { missing: Vec::new() });
         }
         if self.awaited_session.as_ref().is_some_and(|session| !session.is_within(state)) {

@@ -22,9 +22,8 @@ pub(super) struct Standing {
     pub(super) is_current: bool,
     /// Whether the put must become a sibling, because only the writes that are missing can tell what it changes.
     pub(super) must_wait: bool,
-    /// Whether its merge may be wrong: the put is too old to be recognized as a resend, or its base may have writes that
-    /// the state lacks.
-    pub(super) is_guess: bool,
+    /// Whether the put is so old that the document would not recognize an earlier copy of it.
+    pub(super) is_beyond_memory: bool,
     /// Whether its version gets an edit log.
     pub(super) has_log: bool,
 }
@@ -270,7 +269,9 @@ impl Merger<'_> {
             return Ok(Next::Sibling);
         };
         let stored = current.content.clone().unwrap_or_default();
-        if matches!(&base, Base::Value { value, .. } if *value == stored) && !self.work.standing.is_guess {
+        if matches!(&base, Base::Value { value, .. } if *value == stored)
+            && !self.work.standing.is_beyond_memory
+        {
             if self.work.standing.is_behind {
                 self.log_as_sent();
             }
@@ -310,7 +311,7 @@ impl Merger<'_> {
         let may_coincide = report.is_unknown && self.write.merge_options().update.is_some();
         self.check_overlap(may_coincide || !report.discarded.is_empty() || !report.coincided.is_empty())?;
         report.is_unknown |=
-            self.work.standing.is_guess && !self.write.repeats_base() && report.discarded.is_empty();
+            self.work.standing.is_beyond_memory && !self.write.repeats_base() && report.discarded.is_empty();
         // What the other edit has done alike may yet turn out to be an abandoned attempt.
         if self.work.standing.is_behind || !report.coincided.is_empty() {
             self.log_as_sent();
