@@ -66,7 +66,7 @@ const SMALL_PUT: Case = Case { name: "put 1 KiB", request: Request::Put, value_b
 const LARGE_PUT: Case = Case { name: "put 10 KiB", value_bytes: 10 << 10, ..SMALL_PUT };
 
 /// Each case is compared with the first of its size.
-const CASES: [Case; 9] = [
+const CASES: [Case; 10] = [
     GET,
     Case {
         name: "get of 2 siblings, resolver:lww",
@@ -81,6 +81,7 @@ const CASES: [Case; 9] = [
         ..GET
     },
     SMALL_PUT,
+    Case { name: "put 1 KiB, resolver:lww", policy: "resolver:lww", ..SMALL_PUT },
     Case { name: "put 1 KiB, json-merge", policy: "json-merge", merge: v1::Merge::Write, ..SMALL_PUT },
     LARGE_PUT,
     Case { name: "put 10 KiB, 16 ancestors", ancestors: Some(16), ..LARGE_PUT },

@@ -5,6 +5,7 @@
 //!
 //! Nodes are killed, paused and partitioned, one loses its disk, and a fourth joins and leaves.
 
+mod datacenters;
 mod workload;
 
 use crate::{direct, eventually, executable, prepared::is_prepared, root, say};
@@ -81,16 +82,7 @@ async fn atomic_is_linearizable_and_lww_is_not() {
             eventually("each key is readable at the end", read).await;
         }
     }
-    // Without gets, only a later write shows that the last one was lost.
-    for workload in checked {
-        for key in 0..workload.keys.get() {
-            eventually("each key is writable at the end", async || {
-                ensure!(workload.replace(SCRIPT, &clients[0], key).await, "a request failed");
-                Ok(())
-            })
-            .await;
-        }
-    }
+    replace_all_keys(checked, &clients[0]).await;
     cluster.stop().await.unwrap();
 
     let (accepted, rejected) = join(check(atomic, &directory), check(lww, &directory)).await;
@@ -103,6 +95,19 @@ async fn atomic_is_linearizable_and_lww_is_not() {
     // The checker compares only the revisions that it is given.
     assert!(atomic.since(0).iter().all(|it| it.revision.is_some() || !it.is_acknowledged_write()));
     std::fs::remove_dir_all(directory).unwrap();
+}
+
+/// Without gets, only a later write shows that the last one was lost.
+async fn replace_all_keys(workloads: &[Workload], client: &Client) {
+    for workload in workloads {
+        for key in 0..workload.keys.get() {
+            eventually("each key is writable at the end", async || {
+                ensure!(workload.replace(SCRIPT, client, key).await, "a request failed");
+                Ok(())
+            })
+            .await;
+        }
+    }
 }
 
 /// Returns two clients for each node. One stays with its node, and the other retries at the next ones.
@@ -155,26 +160,26 @@ async fn inject_faults(cluster: &mut LocalCluster, workloads: &[Workload]) {
     assert!(run_phase(cluster, workloads, &["shrink 3"]).await > 0, "no write succeeded while keys moved");
 }
 
-/// Runs the commands, and waits until enough later operations have succeeded. Returns how many atomic writes were
-/// acknowledged while the commands ran.
+/// Runs the commands, and waits until enough later operations have succeeded. Returns how many writes of the first
+/// workload were acknowledged while the commands ran.
 async fn run_phase(cluster: &mut LocalCluster, workloads: &[Workload], commands: &[&str]) -> usize {
-    let atomic = &workloads[0];
-    let began_us = atomic.now_us();
+    let first = &workloads[0];
+    let began_us = first.now_us();
     for command in commands {
         cluster.console(command).await.unwrap();
     }
-    let writes = atomic.since(began_us).iter().filter(|it| it.is_acknowledged_write()).count();
+    let writes = first.since(began_us).iter().filter(|it| it.is_acknowledged_write()).count();
     let in_effect: Vec<_> = workloads.iter().map(|workload| (workload, workload.now_us())).collect();
     for (workload, since_us) in in_effect {
         let what = format!("operations succeed after {commands:?}");
         eventually(&what, async || workload.has_progressed(since_us)).await;
     }
 
-    let operations = atomic.since(began_us);
+    let operations = first.since(began_us);
     let [ok, changed, uncertain, failed] =
         [Outcome::Ok, Outcome::Changed, Outcome::Uncertain, Outcome::Failed]
             .map(|outcome| operations.iter().filter(|operation| operation.outcome == outcome).count());
-    let (from_ms, to_ms) = (began_us / 1_000, atomic.now_us() / 1_000);
+    let (from_ms, to_ms) = (began_us / 1_000, first.now_us() / 1_000);
     println!(
         "{from_ms} to {to_ms} ms, {commands:?}: {ok} ok, {changed} changed, {uncertain} uncertain, {failed} failed"
     );
