@@ -35,18 +35,20 @@ fn machine_bytes(root: &Path) -> Option<u64> {
 }
 
 /// The lowest limit of the process's control group and the groups above it, in either version of the interface.
+/// `memory.high` counts as a limit, because the kernel slows down a process that exceeds it.
 fn control_group_bytes(root: &Path) -> Option<u64> {
     let limit = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
-            "memory" => ("sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        let (mount, files): (&str, &[&str]) = match controllers {
+            "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
+            "memory" => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
             _ => return None,
         };
-        let read = |group: &Path| fs::read_to_string(root.join(mount).join(group).join(file)).ok();
-        // A group without a limit says "max".
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
-        groups.filter_map(|group| read(group)?.trim().parse::<u64>().ok()).min()
+        let paths =
+            groups.flat_map(|group| files.iter().map(move |file| root.join(mount).join(group).join(file)));
+        // A group without a limit says "max".
+        paths.filter_map(|path| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok()).min()
     };
     fs::read_to_string(root.join("proc/self/cgroup")).ok()?.lines().filter_map(limit).min()
 }
@@ -76,6 +78,15 @@ mod tests {
         assert_eq!(mb(&[SERVICE, first, second]), Some(3_072));
         assert_eq!(mb(&[MEMINFO, first]), Some(8_192));
         assert_eq!(mb(&[]), None);
+    }
+
+    #[test]
+    fn the_limit_at_which_a_group_is_slowed_down_counts() {
+        let high = "sys/fs/cgroup/system.slice/merganser.service/memory.high";
+        let slice = ("sys/fs/cgroup/system.slice/memory.high", "268435456\n");
+        assert_eq!(mb(&[MEMINFO, SERVICE, (OWN_LIMIT, "max\n"), (high, "536870912\n")]), Some(512));
+        assert_eq!(mb(&[MEMINFO, SERVICE, (OWN_LIMIT, "536870912\n"), (high, "max\n")]), Some(512));
+        assert_eq!(mb(&[MEMINFO, SERVICE, (OWN_LIMIT, "536870912\n"), slice]), Some(256));
     }
 
     #[test]
