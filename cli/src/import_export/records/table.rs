@@ -35,6 +35,8 @@ const UNEVEN_HINT: &str = "if no cell has shifted because it contains the delimi
 const SKIP_HINT: &str = "leave out such rows with --skip-lines LINES";
 const DOUBTFUL: &str =
     "a row that could be a header is imported as data; say which it is with --data-lines or --header-line";
+const SHORT: &str =
+    "a row lacks its last cells, which are stored as empty because other rows leave those columns empty";
 
 pub(super) struct Table {
     rows: Rows,
@@ -112,6 +114,9 @@ impl Table {
             note(Info, "the rows end with a delimiter that the header lacks, which is ignored");
             columns.width = width;
         }
+        for row in &cells {
+            columns.observe(row);
+        }
         let sample = Sample::new(&cells, &columns, mapping.args.key.as_ref());
         let table = Table { rows, columns, sample, header_line, mapping, notes };
         if args.header_line.is_empty() && !args.no_header {
@@ -138,7 +143,7 @@ impl Table {
         while let Some(place) = self.rows.advance()? {
             let is_named = args.header_line.contains(&place.line);
             let cells = if is_named { self.rows.header() } else { self.rows.cells() };
-            let cells = match cells {
+            let mut cells = match cells {
                 Ok(cells) if filled_width(&cells) == 0 => continue,
                 Ok(cells) => cells,
                 Err(error) if is_named => return Err(error.context(place)),
@@ -178,6 +183,11 @@ impl Table {
                 Kind::Doubtful => note(Warning, DOUBTFUL),
                 Kind::Header if args.header_line.len() == 1 => note(Warning, DOUBTFUL),
                 Kind::Header => return Err(self.second_header(place.line, &cells)),
+            }
+            self.columns.observe(&cells);
+            if !args.uneven_rows && self.columns.lacks_only_unused(&cells) {
+                note(Warning, SHORT);
+                cells.resize(self.columns.names.len(), "");
             }
             let record = self.record(&cells, place.line, &mut note);
             sink.send(place, record)?;

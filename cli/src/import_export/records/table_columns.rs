@@ -14,6 +14,10 @@ pub(super) struct Columns {
     pub(super) width: usize,
     pub(super) folded: HashSet<String>,
     taken: HashSet<String>,
+    /// The number of columns up to the last in which an observed row has text.
+    used: usize,
+    /// Whether an observed row has a cell for each name.
+    has_whole_row: bool,
 }
 
 impl Columns {
@@ -36,7 +40,19 @@ impl Columns {
             names.push(name);
         }
         let folded = written.iter().map(|name| folded(name)).filter(|name| !name.is_empty()).collect();
-        Columns { written, names, width, folded, taken }
+        Columns { written, names, width, folded, taken, used: 0, has_whole_row: false }
+    }
+
+    /// Notes which columns a row uses.
+    pub(super) fn observe(&mut self, cells: &[&str]) {
+        self.used = self.used.max(filled_width(cells));
+        self.has_whole_row |= cells.len() >= self.names.len();
+    }
+
+    /// Returns whether a row lacks cells, but only in columns that the observed rows leave empty. Without a whole
+    /// row, nothing shows that the missing columns are the last ones.
+    pub(super) fn lacks_only_unused(&self, cells: &[&str]) -> bool {
+        self.has_whole_row && (self.used..self.names.len()).contains(&cells.len())
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

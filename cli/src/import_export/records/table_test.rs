@@ -124,6 +124,27 @@ fn uneven_rows() {
 }
 
 #[test]
+fn a_row_may_lack_unused_columns() {
+    check(
+        "day;count;note\nd1;7;\nd16;112\n",
+        "--key day",
+        &[
+            r#"d1 = {"day":"d1","count":"7","note":""}"#,
+            r#"d16 = {"day":"d16","count":"112","note":""}"#,
+            "warning: line 3: a row lacks its last cells…",
+        ],
+    );
+    let (flags, short) = ("--key id --value a", "failed: line 3: the header has 3 cells…");
+    check("id,a,b\n1,x,\n2\n", flags, &["1 = x", short]);
+    check("id,a,b\n1,x,\n2,y\n3,z,w\n", flags, &["1 = x", short, "3 = z"]);
+    check("id,a,b\n1,x\n2,y\n", flags, &["failed: line 2: the header has 3 cells…", short]);
+    // The column is first used after the rows that are read ahead.
+    let mut expected = vec!["1 = x"; 120];
+    expected.extend(["2 = y", "failed: line 123: the header has 3 cells…"]);
+    check(format!("id,a,b\n{}2,y,w\n3,z\n", "1,x,\n".repeat(120)), flags, &expected);
+}
+
+#[test]
 fn names_become_distinct() {
     check(
         ",id,id,column 1\nw,x,y,z\n",
