@@ -7,6 +7,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
 const EXAMPLES: &str = include_str!("../../cli/src/command_line/examples.txt");
+/// The module that the example of `plugin push` uploads.
+const CART: &[u8] = include_bytes!("../../plugins/artifacts/three-way-cart.wasm");
 const COLUMNS: usize = 80;
 /// Defines `merganser` for a shell. The timeout lets a busy machine compile a plugin.
 const FUNCTION: &str = r#"merganser() { exec "$PROGRAM" --timeout 60s "$@"; }"#;
@@ -39,6 +41,7 @@ fn commands_and_flags_have_headings() {
 #[ignore = "long: runs many commands on a real cluster"]
 async fn examples_are_shown_and_work() {
     let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("cart.wasm"), CART).unwrap();
     let node = LocalCluster::start_temporary(executable()).await.unwrap();
     for example in EXAMPLES.lines() {
         let (_, call) = example.split_once("merganser ").unwrap();
