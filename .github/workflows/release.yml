@@ -6,8 +6,6 @@ on:
   workflow_dispatch:
 permissions:
   contents: read
-env:
-  RUSTUP_TOOLCHAIN: "1.100"
 jobs:
   advisories:
     uses: ./.github/workflows/ci.yml
@@ -22,6 +20,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: echo "RUSTUP_TOOLCHAIN=$(cat .ci/rust-version)" >> "$GITHUB_ENV"
       - run: curl -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain "$RUSTUP_TOOLCHAIN"
       - run: MERGANSER_COMMIT=${GITHUB_SHA:0:8} ~/.cargo/bin/cargo build --release --locked --package merganser
         shell: bash
@@ -52,6 +51,7 @@ jobs:
         with:
           name: program
           path: target/manylinux
+      - run: echo "RUSTUP_TOOLCHAIN=$(cat .ci/rust-version)" >> "$GITHUB_ENV"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: packaging/build release target/manylinux/merganser
       - run: packaging/check-release target/packaging
