@@ -55,6 +55,13 @@ fn the_build_stage_has_the_rust_version_that_the_workspace_asks_for() {
 }
 
 #[test]
+fn the_image_has_the_notices() {
+    assert!(build_stage().iter().any(|line| line.contains("packaging/notices /built/doc")));
+    let text = std::fs::read_to_string(file("packaging/container/Containerfile")).unwrap();
+    assert!(text.contains("\nCOPY --from=build /built/doc /usr/share/doc/merganser\n"));
+}
+
+#[test]
 fn the_data_is_in_a_volume() {
     let text = std::fs::read_to_string(file("packaging/container/Containerfile")).unwrap();
     assert!(text.contains("\nVOLUME /var/lib/merganser\n"));
