@@ -18,6 +18,10 @@ pub trait Store {
     async fn put_new(&self, path: &str, bytes: Bytes) -> Result<bool, Cause>;
     /// Returns the paths and sizes of all objects below a directory.
     async fn list(&self, directory: &str) -> Result<Vec<(String, u64)>, Cause>;
+    /// Like [`Store::list`], but may leave out the paths that sort before `offset` or equal it.
+    async fn list_after(&self, directory: &str, _offset: &str) -> Result<Vec<(String, u64)>, Cause> {
+        self.list(directory).await
+    }
     /// Deletes an object, if it exists.
     async fn delete(&self, path: &str) -> Result<(), Cause>;
 }

@@ -17,6 +17,7 @@ mod changed;
 mod create;
 mod create_parts;
 mod error;
+mod horizon;
 mod increment;
 mod index;
 mod interfaces;

@@ -266,8 +266,13 @@ impl<S: Store> Repository<S> {
             let garbage = self.unindexed(Some(*directory), indexes, plan.newest, &ignore).await?;
             self.delete_all(&Vec::from_iter(garbage.into_keys())).await?;
         }
-        // This includes the markers that lead to those directories, so it comes last.
-        self.delete_all(&plan.garbage).await
+        // This includes the markers that lead to those directories, so it follows them.
+        self.delete_all(&plan.garbage).await?;
+        // The horizon needs space, which a full disk has only now.
+        if !plan.removed.is_empty() && !mutant!(self, PruneFreesNumbers) {
+            self.write_horizon(&plan.kept).await?;
+        }
+        Ok(())
     }
 
     async fn delete_all(&self, paths: &[String]) -> Result<(), Error> {

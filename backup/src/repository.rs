@@ -1,6 +1,7 @@
 //! The objects at one location: their paths, checksums and compression, and the commit of a backup.
 
 use crate::error::{Error, failed};
+use crate::horizon::Horizon;
 use crate::interfaces::{Codec, Store};
 use crate::manifest::{Directory, Keyspace, Manifest, Object};
 use crate::mutant::{Mutant, mutant};
@@ -161,14 +162,23 @@ impl<S: Store> Repository<S> {
 
     /// Returns the numbers of the backups that were committed and not pruned, oldest first.
     pub async fn ids(&self) -> Result<Vec<u64>, Error> {
+        let Horizon { through, except } = self.horizon().await?;
+        let mut ids = Vec::new();
+        for id in except {
+            let path = numbered(PRUNED, id);
+            if self.store.get(&path).await.map_err(failed("read", &path))?.is_none() {
+                ids.push(id);
+            }
+        }
         // In this order, the newest commit is never among the pruned, whatever other processes do meanwhile.
-        let pruned = self.numbers(PRUNED).await?;
-        let mut committed = self.numbers(COMMITS).await?;
+        let pruned = self.numbers(PRUNED, through).await?;
+        let mut committed = self.numbers(COMMITS, through).await?;
         if !mutant!(self, PruneFreesNumbers) {
             // Numbers have no gaps. A backup whose marker is lost must be reported, not overlooked.
-            committed.extend(committed.clone().into_iter().filter(|id| *id > 1).map(|id| id - 1));
+            committed.extend(committed.clone().into_iter().map(|id| id - 1).filter(|id| *id > through));
         }
-        Ok(committed.difference(&pruned).copied().collect())
+        ids.extend(committed.difference(&pruned).copied());
+        Ok(ids)
     }
 
     /// Returns `id` if that backup exists, or else the newest backup's number.
@@ -281,13 +291,22 @@ impl<S: Store> Repository<S> {
 
     /// Returns the number of the last commit, or 0.
     pub(crate) async fn last_id(&self) -> Result<u64, Error> {
+        let through = self.horizon().await?.through;
+        let last_pruned = self.numbers(PRUNED, through).await?.last().map_or(through, |id| *id);
         // If markers were lost, a new backup must still not get a number that counts as pruned.
-        let after_pruned = self.numbers(PRUNED).await?.last().map_or(0, |id| id + 1);
-        Ok(self.numbers(COMMITS).await?.last().map_or(0, |id| *id).max(after_pruned))
+        let after_pruned = if last_pruned == 0 { 0 } else { last_pruned + 1 };
+        Ok(self.numbers(COMMITS, through).await?.last().map_or(0, |id| *id).max(after_pruned))
     }
 
-    async fn numbers(&self, directory: &str) -> Result<BTreeSet<u64>, Error> {
-        Ok(self.list(directory).await?.keys().filter_map(|path| number(directory, path)).collect())
+    /// Returns the numbers of the markers in a directory that are greater than `after`.
+    async fn numbers(&self, directory: &str, after: u64) -> Result<BTreeSet<u64>, Error> {
+        let offset = numbered(directory, after);
+        let listed = match after {
+            0 => self.store.list(directory).await,
+            _ => self.store.list_after(directory, &offset).await,
+        };
+        let listed = listed.map_err(failed("list", directory))?;
+        Ok(listed.iter().filter_map(|(path, _)| number(directory, path)).filter(|id| *id > after).collect())
     }
 
     async fn get(&self, path: &str) -> Result<Bytes, Error> {

@@ -4,6 +4,8 @@
 mod in_parts;
 #[path = "locations_test.rs"]
 mod shared_locations;
+#[path = "horizon_test.rs"]
+mod with_horizon;
 #[path = "changed_test.rs"]
 mod with_logs;
 
@@ -20,6 +22,8 @@ type Keys = BTreeMap<Bytes, Bytes>;
 #[derive(Default)]
 struct Fake {
     objects: RefCell<BTreeMap<String, Bytes>>,
+    /// The number of objects that listings of the store have returned.
+    listed: Cell<usize>,
     source: RefCell<Keys>,
     restored: RefCell<Keys>,
     is_open: Cell<bool>,
@@ -147,9 +151,14 @@ impl Store for &Fake {
     }
 
     async fn list(&self, directory: &str) -> Result<Vec<(String, u64)>, Cause> {
-        let objects =
-            self.objects.borrow().clone().into_iter().filter(|(path, _)| path.starts_with(directory));
-        Ok(objects.map(|(path, bytes)| (path, bytes.len() as u64)).collect())
+        self.list_after(directory, "").await
+    }
+
+    async fn list_after(&self, directory: &str, offset: &str) -> Result<Vec<(String, u64)>, Cause> {
+        let mut objects = self.objects.borrow().clone();
+        objects.retain(|path, _| path.starts_with(directory) && path.as_str() > offset);
+        self.listed.update(|listed| listed + objects.len());
+        Ok(objects.into_iter().map(|(path, bytes)| (path, bytes.len() as u64)).collect())
     }
 
     async fn delete(&self, path: &str) -> Result<(), Cause> {

@@ -283,6 +283,14 @@ impl Store for Objects {
         Ok(self.request(list).await?)
     }
 
+    async fn list_after(&self, directory: &str, offset: &str) -> Result<Vec<(String, u64)>, Cause> {
+        let list = async || {
+            let listed = self.store.list_with_offset(Some(&directory.into()), &offset.into());
+            listed.map_ok(|object| (object.location.into(), object.size)).try_collect().await
+        };
+        Ok(self.request(list).await?)
+    }
+
     async fn delete(&self, path: &str) -> Result<(), Cause> {
         let delete = async || match self.store.delete(&path.into()).await {
             Err(Error::NotFound { .. }) => Ok(()),
