@@ -23,11 +23,16 @@ interface Discard {
   isDismissed?: boolean;
 }
 
+/** A failure with a message for the user. */
+class Failure extends Error {}
+
 /** The request would fail again. */
-export class Refused extends Error {}
+export class Refused extends Failure {}
 
 export class CardSync {
-  error: Error | undefined;
+  error: Failure | undefined;
+  /** Someone else has changed or deleted the card that is being edited, so the board waits until the editor closes. */
+  isHeldBack = false;
   /** Syncing has stopped until the next `setOnline`. The copy stays, and can be edited. */
   hasGivenUp = false;
   onChange = () => {};
@@ -38,7 +43,7 @@ export class CardSync {
   #watch: EventSource | undefined;
   #failures = 0;
   #isOutdated = true;
-  #isTyping = false;
+  #typingId: string | undefined;
   #isSyncing = false;
 
   constructor(storageKey: string) {
@@ -59,7 +64,7 @@ export class CardSync {
   }
 
   get isTyping(): boolean {
-    return this.#isTyping;
+    return this.#typingId !== undefined;
   }
 
   /** The messages of each discard that the user has not dismissed, newest first. */
@@ -92,10 +97,10 @@ export class CardSync {
     this.#refresh();
   }
 
-  /** While a card's text is being edited, the base must stay. With a newer one, the text would replace unseen edits. */
+  /** Keeps the text of an open editor. */
   type(draft: Card): void {
     localStorage.setItem(`${this.#storageKey}/draft`, JSON.stringify(draft));
-    this.#isTyping = true;
+    this.#typingId = draft.id;
     this.onChange();
   }
 
@@ -103,7 +108,8 @@ export class CardSync {
     const card = this.board && findCard(this.board, id);
     if (card && text && text !== card.text) this.edit((board) => (board[card.column][card.index].text = text));
     localStorage.removeItem(`${this.#storageKey}/draft`);
-    this.#isTyping = false;
+    this.#typingId = undefined;
+    this.isHeldBack = false;
     this.#refresh();
     this.onChange();
   }
@@ -154,7 +160,8 @@ export class CardSync {
         this.error = undefined;
         this.#failures = 0;
       } catch (error) {
-        this.error = error as Error;
+        console.error(error);
+        this.error = error instanceof Failure ? error : new Failure("The cards cannot be synced.");
         this.#isOutdated = true;
         if (++this.#failures >= FAILURES_MAX) this.#giveUp();
       }
@@ -181,8 +188,12 @@ export class CardSync {
     const base = await request<Version>(`/cards?context=${encodeURIComponent(this.#copy?.base.context ?? "")}`);
     await this.#readDiscards();
     // An edit that was made meanwhile belongs to the old base. Another read follows it.
-    if (this.hasUnsavedEdits || this.#isTyping || !this.#watch) return;
-    this.#keep({ board: parseBoard(base.value), base });
+    if (this.hasUnsavedEdits || !this.#watch) return;
+    const board = parseBoard(base.value);
+    // On a base with another text for that card, the editor's text would replace an unseen edit without a conflict.
+    const editedText = (cards?: Board) => cards && findCard(cards, this.#typingId ?? "")?.text;
+    this.isHeldBack = editedText(board) !== editedText(this.board);
+    if (!this.isHeldBack) this.#keep({ board, base });
   }
 
   /** A discard stays until the user dismisses it, even if the server no longer lists it. */
@@ -198,8 +209,11 @@ export class CardSync {
 }
 
 async function request<Reply>(url: string, options?: RequestInit): Promise<Reply> {
-  const response = await fetch(url, { ...options, cache: "no-store", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+  const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
+  const response = await fetch(url, { ...options, cache: "no-store", signal }).catch((cause: unknown) => {
+    throw new Failure("The board’s server cannot be reached.", { cause });
+  });
   if (response.ok) return response.json();
   const message = await response.text();
-  throw response.status < 500 ? new Refused(message) : new Error(message);
+  throw response.status < 500 ? new Refused(message) : new Failure(message);
 }

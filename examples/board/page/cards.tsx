@@ -4,7 +4,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { DISCARDS_MAX } from "../model";
 import { CardSync, Refused } from "./card-sync";
 import { Columns } from "./columns";
-import { GaveUp } from "./gave-up";
+import { GaveUp, KEPT_UNTIL_DROPPED } from "./gave-up";
 import { Status } from "./status";
 import type { User } from "./user";
 
@@ -32,9 +32,17 @@ export function Cards({ user, isOnline }: { user: User; isOnline: boolean }) {
       </header>
       {board && <Columns board={board} sync={sync} />}
       <p class="hint">Drag a card, or focus it and press the arrow keys. Click it or press Enter to edit.</p>
-      {isOnline && error && (
+      {sync.isHeldBack && (
+        <p role="alert">Someone else has changed or deleted this card. The board catches up when you finish editing.</p>
+      )}
+      {isOnline && error && !hasGivenUp && (
         <div role="alert">
-          <p>The cards cannot be synced: {error.message}</p>
+          <p>
+            {error.message}{" "}
+            {error instanceof Refused
+              ? KEPT_UNTIL_DROPPED
+              : "Your edits stay in this browser, which keeps trying to save them."}
+          </p>
           {error instanceof Refused && <button onClick={() => sync.reset()}>Drop this tab’s copy</button>}
         </div>
       )}

@@ -1,8 +1,9 @@
 // The columns, in which the user adds, edits, deletes and moves cards. Each action is a plain change of an array.
 
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { type Board, type Card, type Column, COLUMNS, findCard, TITLES } from "../model";
 import type { CardSync } from "./card-sync";
+import { useFocus } from "./focus";
 
 const TEXT_LENGTH_MAX = 200;
 const DRAG_TYPE = "application/x-card";
@@ -10,18 +11,13 @@ const DRAG_TYPE = "application/x-card";
 export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
   const [editedId, setEditedId] = useState<string>();
   const [drop, setDrop] = useState<{ column: Column; index: number }>();
+  const focus = useFocus(board);
 
-  // An element loses the focus when it is moved or replaced.
-  const focusId = useRef<string | undefined>(undefined);
-  useLayoutEffect(() => {
-    if (focusId.current) document.getElementById(focusId.current)?.focus();
-    focusId.current = undefined;
-  });
-
-  function add(column: Column, input: HTMLInputElement) {
-    const text = input.value.trim();
+  function add(column: Column, field: HTMLTextAreaElement) {
+    const text = textOf(field);
     if (text) sync.edit((board) => board[column].push({ id: crypto.randomUUID(), text }));
-    input.value = "";
+    field.value = "";
+    sessionStorage.removeItem(field.id);
   }
 
   function remove(event: MouseEvent, id: string) {
@@ -36,7 +32,7 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
   /** Moves a card in front of the one that now has this index. */
   function move(id: string, column: Column | undefined, index: number) {
     if (!column || index < 0) return;
-    focusId.current = id;
+    focus.requestedId = id;
     sync.edit((board) => {
       const from = findCard(board, id);
       if (!from) return;
@@ -55,7 +51,7 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
   }
 
   function startEditing(card: Card) {
-    focusId.current = card.id;
+    focus.requestedId = card.id;
     setEditedId(card.id);
     sync.type(card);
   }
@@ -66,19 +62,21 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
   }
 
   const editor = (card: Card) => (
-    <input
+    <textarea
       id={card.id}
       aria-label="Card text"
       defaultValue={card.text}
       maxLength={TEXT_LENGTH_MAX}
       onFocus={(event) => event.currentTarget.select()}
-      onInput={(event) => sync.type({ id: card.id, text: event.currentTarget.value.trim() })}
-      onBlur={(event) => finishEditing(card, event.currentTarget.value.trim())}
+      onInput={(event) => sync.type({ id: card.id, text: textOf(event.currentTarget) })}
+      onBlur={(event) => {
+        if (!focus.isRendering) finishEditing(card, textOf(event.currentTarget));
+      }}
       onKeyDown={(event) => {
         if (event.isComposing || (event.key !== "Enter" && event.key !== "Escape")) return;
         if (event.key === "Escape") event.currentTarget.value = card.text;
         event.preventDefault();
-        focusId.current = card.id;
+        focus.requestedId = card.id;
         event.currentTarget.blur();
       }}
     />
@@ -87,6 +85,7 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
   const item = (card: Card, column: Column, index: number) => (
     <li
       key={card.id}
+      data-card={card.id}
       class={drop?.column === column && drop.index === index ? "drop-before" : ""}
       draggable={card.id !== editedId}
       onDragStart={(event) => event.dataTransfer?.setData(DRAG_TYPE, card.id)}
@@ -131,19 +130,29 @@ export function Columns({ board, sync }: { board: Board; sync: CardSync }) {
             {TITLES[column]} <span>{board[column].length}</span>
           </h3>
           <ul>{board[column].map((card, index) => item(card, column, index))}</ul>
-          <input
+          <textarea
+            id={`add-${column}`}
             class={drop?.column === column && drop.index === board[column].length ? "drop-before" : ""}
             aria-label="Add a card"
             placeholder="+ Add a card"
             maxLength={TEXT_LENGTH_MAX}
+            defaultValue={sessionStorage.getItem(`add-${column}`) ?? ""}
+            onInput={({ currentTarget }) => sessionStorage.setItem(currentTarget.id, currentTarget.value)}
             onKeyDown={(event) => {
-              if (event.key === "Enter" && !event.isComposing) add(column, event.currentTarget);
+              if (event.key !== "Enter" || event.isComposing) return;
+              event.preventDefault();
+              add(column, event.currentTarget);
             }}
           />
         </section>
       ))}
     </div>
   );
+}
+
+/** A card's text wraps, but has no line breaks of its own, even if some were pasted. */
+function textOf(field: HTMLTextAreaElement): string {
+  return field.value.trim().replaceAll("\n", " ");
 }
 
 function cardsAbove(column: Element, y: number): number {

@@ -1,7 +1,10 @@
-// The limit on retries, and the notice of a section that has reached it.
+// The limit on retries, and what a section says when it has stopped syncing.
 
 /** After so many failures in a row, a section stops syncing until the user asks. */
 export const FAILURES_MAX = 30;
+
+export const KEPT_UNTIL_DROPPED =
+  "Your edits stay in this browser until you drop its copy, so copy what you need first.";
 
 export function GaveUp({ onRetry }: { onRetry: () => void }) {
   return (

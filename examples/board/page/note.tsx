@@ -7,7 +7,7 @@ import CollaborationCaret from "@tiptap/extension-collaboration-caret";
 import StarterKit from "@tiptap/starter-kit";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { IndexeddbPersistence } from "y-indexeddb";
-import { FAILURES_MAX, GaveUp } from "./gave-up";
+import { FAILURES_MAX, GaveUp, KEPT_UNTIL_DROPPED } from "./gave-up";
 import { Status } from "./status";
 import type { User } from "./user";
 
@@ -15,8 +15,8 @@ const RECONNECT_MS_MAX = 3000;
 /** The reasons with which the server closes a document that it will not take from this tab. */
 const REFUSALS = new Map([
   ["too-large", "This tab’s note is too large to save."],
-  ["invalid", "This tab’s note is invalid."],
-  ["refused", "The cluster refused this tab’s note."],
+  ["invalid", "The server cannot read this tab’s note."],
+  ["refused", "The board’s database refused this tab’s note."],
   ["removed", "The note was deleted."],
 ]);
 
@@ -85,7 +85,9 @@ export function Note({ user, isOnline }: { user: User; isOnline: boolean }) {
       {hasGivenUp && <GaveUp onRetry={() => setFailures(0)} />}
       {refusal && (
         <div role="alert">
-          <p>{refusal}</p>
+          <p>
+            {refusal} {KEPT_UNTIL_DROPPED}
+          </p>
           <button onClick={reset}>Drop this tab’s copy</button>
         </div>
       )}

@@ -10,7 +10,7 @@ interface Props {
 export function Status({ isOnline, isConnected, hasUnsavedEdits, isTyping }: Props) {
   let text = hasUnsavedEdits ? "Saving…" : "Saved";
   if (isTyping) text = "Editing";
-  if (!isConnected) text = "Not connected";
+  if (!isConnected) text = "Not connected: edits stay in this browser";
   if (!isOnline) text = "Offline: edits stay in this browser";
   const isSaved = isOnline && isConnected && !hasUnsavedEdits && !isTyping;
   return <output class={isSaved ? "saved" : ""}>{text}</output>;

@@ -1,9 +1,19 @@
 // The HTTP routes of the cards. They keep no state and merge nothing: the store does both.
 
 import express, { type NextFunction, type Request, type Response, Router } from "express";
-import { Changed, InvalidContext, InvalidValue, type Keyspace, MerganserError, TooLarge, Uncertain } from "merganser";
+import {
+  Changed,
+  InvalidContext,
+  InvalidValue,
+  type Keyspace,
+  MerganserError,
+  TooLarge,
+  Uncertain,
+  Unresolved,
+} from "merganser";
 import { type Board, Save, type Version } from "../model";
 import { describeDiscard, recentDiscards } from "./discards";
+import { logFailure } from "./log";
 
 const KEY = "launch";
 const SAVE_BYTES_MAX = 1024 * 1024;
@@ -67,8 +77,10 @@ export function cardRoutes(cards: Keyspace): Router {
 
   // eslint-disable-next-line @typescript-eslint/no-unused-vars -- Express recognizes this handler by its four parameters.
   routes.use((error: Error, _request: Request, response: Response, _next: NextFunction) => {
-    if (response.headersSent) response.end();
-    else response.status(toStatus(error)).type("text").send(error.message);
+    if (response.headersSent) return void response.end();
+    logFailure("Cards", error);
+    const [status, message] = explain(error);
+    response.status(status).type("text").send(message);
   });
 
   return routes;
@@ -78,9 +90,18 @@ function toVersion(value: string, { context, acceptsBase }: { context: Buffer; a
   return { value, context: context.toString("base64"), acceptsBase };
 }
 
-/** A tab retries after 503, but not after 400. */
-function toStatus(error: Error): number {
-  if (error instanceof InvalidContext || error instanceof InvalidValue || error instanceof TooLarge) return 400;
-  if (error instanceof Uncertain && error.isForgotten) return 400;
-  return error instanceof MerganserError ? 503 : 400;
+/** Returns the status, and a sentence for the tab's user. A tab retries after 503, but not after 400. */
+function explain(error: Error): [number, string] {
+  // Express gives the status 413 to a body that is over its limit.
+  if (error instanceof TooLarge || ("status" in error && error.status === 413)) {
+    return [400, "The board is too large to save."];
+  }
+  if (error instanceof Unresolved)
+    return [503, "The board has conflicting versions, which an administrator must resolve."];
+  const isRefusal =
+    error instanceof InvalidContext ||
+    error instanceof InvalidValue ||
+    (error instanceof Uncertain && error.isForgotten);
+  if (error instanceof MerganserError && !isRefusal) return [503, "The board’s database is not available."];
+  return [400, "The server cannot use this tab’s copy of the cards."];
 }

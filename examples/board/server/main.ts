@@ -7,6 +7,8 @@ import express from "express";
 import { connect, type Keyspace } from "merganser";
 import { MerganserExtension } from "merganser/hocuspocus";
 import { cardRoutes } from "./cards";
+import { logFailure } from "./log";
+import { stopOnSignals } from "./stop";
 
 const ADDRESS = "127.0.0.1";
 const DEV_NODES = "localhost:7401,localhost:7402,localhost:7403";
@@ -52,7 +54,10 @@ const server = new Server({
   address: ADDRESS,
   port: Number(PORT),
   quiet: true,
-  extensions: [new MerganserExtension({ documents, relay, templates: [] })],
+  stopOnSignals: false,
+  extensions: [
+    new MerganserExtension({ documents, relay, templates: [], onError: (error) => logFailure("Note", error) }),
+  ],
   websocketOptions: { verifyClient: ({ req }: { req: IncomingMessage }) => isOwnPage(req.headers) },
 });
 
@@ -65,4 +70,5 @@ server.httpServer.off("request", server.requestHandler).on("request", app);
 const cannotListen = (error: Error) => fail(`Cannot listen: ${error.message}\nSet PORT to a free port.`);
 server.httpServer.on("error", cannotListen);
 await server.listen().catch(cannotListen);
+stopOnSignals(server);
 console.log(`Open ${server.httpURL} in two tabs.`);
