@@ -217,6 +217,12 @@ impl Directory {
         self.has_tls.then(|| self.path.join(CLIENT_DIR))
     }
 
+    /// Returns the file with the first operator's access token. It exists only on the node that added the first
+    /// user.
+    pub(super) fn operator_token_file(&self, name: &str) -> PathBuf {
+        self.data_dir(name).join("operator.token")
+    }
+
     fn certificates_of(&self, name: &str) -> PathBuf {
         self.node_dir(name).join("tls")
     }

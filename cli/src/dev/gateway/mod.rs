@@ -5,7 +5,7 @@
 //!   POST /dev/session   a ticket ─▶ the session key     public
 //!   GET  /dev/cluster   the nodes and the partition     needs the key
 //!   POST /dev/command   a line, such as `cut a`         needs the key
-//!   /v1/…               forwarded to a node with the client certificate; needs the key
+//!   /v1/…               forwarded to a node as the first operator; needs the key
 //! ```
 //!
 //! The port is random, so that no earlier server can have left a script at the page's origin.
@@ -15,7 +15,7 @@ mod sessions;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, COOKIE, HOST, HeaderValue, ORIGIN};
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, COOKIE, HOST, HeaderValue, ORIGIN};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use merganser_client::Tls;
@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 use sessions::Sessions;
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -63,6 +64,9 @@ pub(super) struct Target {
     pub(super) datacenter: String,
     pub(super) client: SocketAddr,
     pub(super) condition: &'static str,
+    /// Where the node would have written the first operator's access token.
+    #[serde(skip)]
+    pub(super) token_file: PathBuf,
 }
 
 impl Gateway {
@@ -170,10 +174,24 @@ impl Gateway {
         for header in [KEY, HOST.as_str(), ORIGIN.as_str(), COOKIE.as_str()] {
             headers.remove(header);
         }
+        if self.tls.is_none()
+            && !headers.contains_key(AUTHORIZATION)
+            && let Some(authorization) = self.operator_authorization()
+        {
+            headers.insert(AUTHORIZATION, authorization);
+        }
         let response = self.channel(name)?.oneshot(request.map(Body::new)).await;
         let mut response = response.map_err(|_| anyhow::anyhow!("node {name} is not responding"))?;
         *response.version_mut() = hyper::Version::HTTP_11;
         Ok(response)
+    }
+
+    /// Returns the header that stands in for the client certificate in a plaintext cluster that has users.
+    fn operator_authorization(&self) -> Option<HeaderValue> {
+        let state = self.state();
+        let token =
+            state.nodes.iter().find_map(|(node, _)| std::fs::read_to_string(&node.token_file).ok())?;
+        HeaderValue::from_str(&format!("Bearer {}", token.trim())).ok()
     }
 
     fn channel(&self, name: &str) -> anyhow::Result<Channel> {

@@ -19,7 +19,7 @@ use super::{
 };
 use anyhow::{Context as _, bail};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use merganser_client::{Builder, Client, Tls, proto::node_status::Link};
+use merganser_client::{Builder, Client, Error, Tls, Token, proto::node_status::Link};
 use merganser_launcher::{Process, ProcessState, Traffic, serve_command};
 use merganser_server::has_left;
 use std::{
@@ -358,8 +358,12 @@ impl Supervisor {
     /// Returns a builder for an authorized client that contacts only the node that it is given.
     pub(super) fn client(&self) -> Builder {
         let builder = Client::builder().follow_topology(false);
-        match &self.tls {
-            Some(tls) => builder.tls(tls.clone()),
+        if let Some(tls) = &self.tls {
+            return builder.tls(tls.clone());
+        }
+        let mut files = self.nodes.iter().map(|(spec, _)| self.directory.operator_token_file(&spec.name));
+        match files.find_map(|file| Token::read(file).ok()) {
+            Some(token) => builder.token(token),
             None => builder,
         }
     }
@@ -408,6 +412,8 @@ impl Supervisor {
                 loop {
                     match peer_links(client.clone(), &spec).await {
                         Ok(sees) if !all || others.iter().all(|other| sees.up.contains(other)) => return,
+                        // The node serves, but the operator's token was replaced or lost.
+                        Err(Error::MissingRight { .. }) => return,
                         _ => tokio::time::sleep(POLL).await,
                     }
                 }
@@ -459,7 +465,7 @@ async fn next_exit(nodes: &mut [(NodeSpec, Process)]) -> (usize, std::io::Result
 }
 
 /// Queries a node for the state of its peer connections.
-async fn peer_links(client: Builder, spec: &NodeSpec) -> anyhow::Result<PeerLinks> {
+async fn peer_links(client: Builder, spec: &NodeSpec) -> Result<PeerLinks, Error> {
     let address = spec.client().to_string();
     let client = client.connect([address.clone()]).await?;
     let status = client.admin().with_timeout(Duration::from_secs(2)).status_of(&address).await?;

@@ -13,6 +13,7 @@ impl Supervisor {
             datacenter: spec.datacenter.clone(),
             client: spec.client(),
             condition: process.state().name(),
+            token_file: self.directory.operator_token_file(&spec.name),
         });
         self.gateway.publish(nodes, self.partition.clone());
     }
