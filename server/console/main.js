@@ -5,8 +5,8 @@
 import * as api from "./lib/api.js";
 import { connect, dev, refresh } from "./lib/dev.js";
 import { fill } from "./lib/dom.js";
-import { Problem } from "./lib/http.js";
-import { current, every } from "./lib/router.js";
+import { Problem, isOutage } from "./lib/http.js";
+import { current, every, reload } from "./lib/router.js";
 import { cluster } from "./pages/cluster.js";
 import { conflicts, resolution } from "./pages/conflicts.js";
 import { key } from "./pages/key.js";
@@ -16,7 +16,9 @@ import { signIn } from "./pages/sign-in.js";
 import { tour } from "./pages/tour.js";
 import { main, mount, showSection, showUser } from "./ui/shell.js";
 import { empty, failure, loading } from "./ui/widgets.js";
+/** @import { Child } from "./lib/dom.js" */
 
+const RETRY_MS = 3000;
 const PAGES = new Map(
   Object.entries({
     cluster,
@@ -37,23 +39,43 @@ let isConnected = false;
 
 /** @param {AbortSignal} signal */
 async function load(signal) {
+  if (!isConnected || location.hash.startsWith("#ticket=")) await connect();
+  isConnected = true;
+  const { page, params } = current();
+  showSection(page || "cluster");
+  showUser(await api.whoAmI());
+  // Pages that offer a choice of keyspaces begin with the one last seen.
+  if (params.keyspace) sessionStorage.setItem("keyspace", params.keyspace);
+  return (
+    (await PAGES.get(page || "cluster")?.(params, signal)) ?? empty("No such page", "Choose a section from the menu.")
+  );
+}
+
+/** @param {Child} view */
+function present(view) {
+  fill(main, view);
+  document.title = [main.querySelector("h1")?.textContent, "Merganser"].filter(Boolean).join(" · ");
+}
+
+/** Loads the page again, and returns whether the outage goes on. @param {AbortSignal} signal */
+async function retry(signal) {
   try {
-    if (!isConnected || location.hash.startsWith("#ticket=")) await connect();
-    isConnected = true;
-    const { page, params } = current();
-    showSection(page || "cluster");
-    showUser(await api.whoAmI());
-    // Pages that offer a choice of keyspaces begin with the one last seen.
-    if (params.keyspace) sessionStorage.setItem("keyspace", params.keyspace);
-    return (
-      (await PAGES.get(page || "cluster")?.(params, signal)) ?? empty("No such page", "Choose a section from the menu.")
-    );
+    const view = await load(signal);
+    if (!signal.aborted) present(view);
   } catch (error) {
-    if (!(error instanceof Problem && error.status === 401)) return failure(error);
-    sessionStorage.removeItem("token");
-    showUser();
-    return signIn({}, signal);
+    if (isOutage(error)) return true;
+    if (!signal.aborted) reload();
   }
+  return false;
+}
+
+/** Returns what to show in place of a page that has failed. @type {(error: unknown, signal: AbortSignal) => Promise<Child>} */
+async function substitute(error, signal) {
+  if (isOutage(error)) void every(RETRY_MS, signal, () => retry(signal));
+  if (!(error instanceof Problem && error.status === 401)) return failure(error);
+  sessionStorage.removeItem("token");
+  showUser();
+  return signIn({}, signal);
 }
 
 /** @param {Event} [event] */
@@ -65,12 +87,11 @@ async function show(event) {
   // The previous page stays for a moment, so that a quick answer causes no flicker.
   main.inert = true;
   const slow = setTimeout(() => signal.aborted || fill(main, loading("Loading…")), 400);
-  const view = await load(signal);
+  const view = await load(signal).catch((error) => substitute(error, signal));
   clearTimeout(slow);
   if (signal.aborted) return;
-  fill(main, view);
+  present(view);
   main.inert = false;
-  document.title = [main.querySelector("h1")?.textContent, "Merganser"].filter(Boolean).join(" · ");
   if (hasMoved) scrollTo(0, 0);
   if (hasMoved || !document.activeElement?.closest("aside")) {
     /** @type {HTMLElement} */ (main.querySelector("[data-focus]") ?? main).focus({ preventScroll: true });

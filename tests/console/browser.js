@@ -20,9 +20,14 @@ export const launch = () =>
     ],
   });
 
-/** Opens an address in a new browser profile. @param {import("playwright-core").Browser} browser @param {string} address */
-export async function visit(browser, address) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: "reduce" });
+/**
+ * Opens an address in a new browser profile.
+ * @param {import("playwright-core").Browser} browser
+ * @param {string} address
+ * @param {import("playwright-core").BrowserContextOptions} [profile]
+ */
+export async function visit(browser, address, profile) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: "reduce", ...profile });
   page.setDefaultTimeout(60_000);
   /** @type {string[]} */
   const faults = [];

@@ -10,8 +10,12 @@ import { createInterface } from "node:readline";
 const program = process.env.MERGANSER ?? "merganser";
 
 /** @param {string[]} flags */
-export async function startCluster(...flags) {
-  const cwd = mkdtempSync(join(tmpdir(), "console-"));
+export const startCluster = (...flags) => startIn(mkdtempSync(join(tmpdir(), "console-")), flags);
+
+/** @typedef {{console: string, node: string, tls: string | null, run: (...words: string[]) => string, stop: () => Promise<void>, restart: () => Promise<Cluster>}} Cluster */
+
+/** @type {(cwd: string, flags: string[]) => Promise<Cluster>} */
+async function startIn(cwd, flags) {
   const dev = spawn(program, ["dev", "--json", "--base-port", "0", ...flags], {
     cwd,
     stdio: ["pipe", "pipe", "inherit"],
@@ -26,8 +30,15 @@ export async function startCluster(...flags) {
   return {
     console: ready.console,
     node,
+    tls: ready.tls,
     /** @param {string[]} words */
     run: (...words) => execFileSync(program, [...options, ...words], { cwd, encoding: "utf8", stdio: "pipe" }).trim(),
+    /** Quits, and returns the cluster that is started on the same data. */
+    async restart() {
+      dev.stdin.end();
+      await exited;
+      return startIn(cwd, flags);
+    },
     async stop() {
       dev.stdin.end();
       await exited;

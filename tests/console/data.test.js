@@ -376,6 +376,149 @@ test("a replicated type that lacks writes shows the reason instead of a value", 
   assertClean(409);
 });
 
+test("a merge by hand shows every version for copying", async () => {
+  const values = ["left\n  side", "right side"];
+  for (const value of values) await send("PUT", "siblings/keys/sources?blind", value);
+  await send("PUT", "siblings/keys/sources?blind", Buffer.from("ff41", "hex"));
+  await showKey("siblings", "sources");
+  await press("Merge by hand");
+  const shown = await Promise.all([1, 2, 3].map((number) => field(`Version ${number}`).inputValue()));
+  assert.deepEqual(shown.toSorted(), ["ff41", ...values]);
+  assert.equal(await field("Version 1").isEditable(), false);
+  await sees("This starts from version 3");
+  await field("Value").and(page.locator(":focus")).waitFor();
+  await picture("merge-by-hand");
+});
+
+test("a conflict that the policy answers shows its value, and follows the write-back", async () => {
+  await create("waiting", { policy: "json-merge", merge: "read", write_back_delay_ms: 10_000 });
+  for (const value of ['{"a":1}', '{"b":2}']) await send("PUT", "waiting/keys/k?blind", value);
+  await text("waiting", "k");
+  await showKey("waiting", "k");
+  await sees("not stored yet", card("Value"));
+  assert.match(await card("Value").innerText(), /"a": 1[^]*"b": 2/);
+  assert.doesNotMatch(await page.locator(".heading").innerText(), /open conflict/);
+  await picture("answered");
+  await press("Keep this", card("Version 1"));
+  await page.getByRole("region", { name: "Version 1" }).waitFor({ state: "detached" });
+  await press("Keep");
+  await sees("Nothing was written, because the key has changed meanwhile");
+  await press("Cancel");
+  await card("Value").filter({ hasNotText: "not stored yet" }).waitFor();
+  assertClean(412);
+});
+
+test("settings return to default quorums, and start from what others have saved", async () => {
+  const stored = async () => (await (await request("tuned")).json()).settings;
+  await create("tuned", { r: 3, w: 1 });
+  await show("keyspace?keyspace=tuned", "tuned");
+  await press("Settings");
+  for (const label of ["Read quorum", "Write quorum"]) await field(label).clear();
+  await submit("Save");
+  await sees("R=2 W=2");
+
+  await send("PATCH", "tuned", '{"w":3}');
+  await press("Settings");
+  assert.equal(await field("Write quorum").inputValue(), "3");
+  await field("Read quorum").fill("3");
+  await send("PATCH", "tuned", '{"w":1}');
+  await press("Save");
+  await page.getByText("Nothing was saved").waitFor();
+  await page.locator("dialog").nth(1).waitFor({ state: "detached" });
+  await picture("settings-changed");
+  assert.partialDeepStrictEqual(await stored(), { r: 2, w: 1 });
+  assert.equal(await field("Write quorum").inputValue(), "1");
+  await field("Read quorum").fill("3");
+  await submit("Save");
+  assert.partialDeepStrictEqual(await stored(), { r: 3, w: 1 });
+
+  await send("PATCH", "tuned", '{"policy":"json-merge"}');
+  await show("keyspace?keyspace=tuned", "tuned");
+  await press("Roll back");
+  await send("PATCH", "tuned", '{"w":2}');
+  await press("Roll back");
+  await sees("Nothing was rolled back");
+  await press("Cancel");
+  await sees("R=3 W=2");
+  await press("Roll back");
+  await submit("Roll back");
+  assert.equal((await stored()).policy, "siblings");
+  assertClean(409, 412);
+});
+
+test("forms explain an empty module, a name of dots and an unusable content type", async () => {
+  await show("plugins", "Plugins");
+  await press("Upload a plugin");
+  await field("Module").setInputFiles({ name: "a.wasm", mimeType: "application/wasm", buffer: Buffer.alloc(0) });
+  await press("Upload");
+  await sees("This file is empty.");
+  await show("keyspaces", "Keyspaces");
+  for (const name of ["  ", ".", ".."]) {
+    await press("New keyspace");
+    await field("Name").fill(name);
+    await press("Create");
+    await sees("A name needs more than spaces and dots.");
+    await press("Cancel");
+  }
+  await follow("lww");
+  await press("New key");
+  await field("Key").fill("typed");
+  await field("Content type").fill("text/ő");
+  await press("Create");
+  await sees("only printable ASCII");
+});
+
+test("an exact search finds each key by the name that the list shows", async () => {
+  await create("names", { policy: "lww" });
+  const names = { "%ff%41": "0xff41", "%01a%0d": "\\u{1}a␍", "0xfe": "0xfe", "0x41": "0x41", A: "A" };
+  for (const key of Object.keys(names)) await put("names", key, `value of ${key}`);
+  await show("keyspace?keyspace=names", "names");
+  await field("Match").selectOption("exact");
+  for (const [key, name] of Object.entries(names)) {
+    await field("Key to find").fill(name);
+    await press("Find");
+    await card("Keys").getByRole("row").nth(2).waitFor({ state: "detached" });
+    await sees(`value of ${key}`, card("Keys"));
+    assert.deepEqual(await card("Keys").getByRole("link").allTextContents(), [name]);
+  }
+});
+
+test("a dry run shows a value with only its own backticks", async () => {
+  await create("tried", { policy: "siblings" });
+  for (const value of ["run `a` now", "run `b` now"]) await send("PUT", "tried/keys/k?blind", value);
+  await show("plugins", "Plugins");
+  await follow("lww");
+  await field("Keyspace").selectOption("tried");
+  await press("Dry run");
+  assert.match(await card("Dry run and attach").locator("ins").innerText(), /^run `[ab]` now$/);
+});
+
+test("an isolated node says how to settle a conflict, and Heal draws the page again", async (t) => {
+  for (const value of ["one", "two"]) await send("PUT", "siblings/keys/isolated?blind&write=all", value);
+  cluster.run("dev", "cut", "a");
+  t.after(() => cluster.run("dev", "heal"));
+  await show("cluster", "Cluster");
+  await sees("No majority");
+  await show("conflicts?keyspace=siblings", "Conflicts");
+  await sees("Settling a conflict and reading the log need a majority.");
+  await sees(/^Not enough replicas: 2 needed, 1 reachable$/, card("Resolved"));
+
+  await follow("isolated", card("Open"));
+  await sees("No answer came from b, c.", card("Past resolutions"));
+  for (const open of [() => press("Merge by hand"), () => press("Keep this", version("one"))]) {
+    await open();
+    await sees("no answer came from b, c. Heal the network").then(() => picture("isolated-keep"));
+    await press("Cancel");
+  }
+  await press("Heal");
+  await card("Replicas").filter({ hasNotText: "no answer" }).waitFor();
+  await press("Keep this", version("one"));
+  assert.equal(await page.locator("dialog .notice").count(), 0);
+  await submit("Keep");
+  assert.equal(await text("siblings", "isolated"), "one");
+  assertClean(503);
+});
+
 test("during a partition, writes keep their conditions and expiries", async (t) => {
   const values = { lww: "first", siblings: "first", docs: "[1]" };
   for (const [keyspace, value] of Object.entries(values)) await put(keyspace, "cut", value, "ttl_ms=3600000&write=all");

@@ -20,7 +20,7 @@ function list(named) {
 }
 
 /** @param {number} copies */
-const majority = (copies) => Math.floor(copies / 2) + 1;
+export const majority = (copies) => Math.floor(copies / 2) + 1;
 
 /** Scales a quorum among `n` copies to the copies that there are, as the nodes do. @type {(quorum: number, n: number, copies: number) => number} */
 const scaled = (quorum, n, copies) => (quorum === majority(n) ? majority(copies) : Math.ceil((quorum * copies) / n));

@@ -75,7 +75,11 @@ export async function keyspaces() {
 /** @type {(name: string) => Promise<Api["Keyspace"]>} */
 export const keyspace = async (name) => notePolicy(await call("GET", space(name)));
 /** @type {(name: string, json: object) => Promise<Api["Keyspace"]>} */
-export const createKeyspace = (name, json) => call("PUT", space(name), { json });
+export function createKeyspace(name, json) {
+  // The browser would drop such a name from the path. The node checks all others.
+  if (/^\.*$/.test(name)) throw new Error("A name needs more than spaces and dots.");
+  return call("PUT", space(name), { json });
+}
 /** @type {(keyspace: Api["Keyspace"], json: object) => Promise<Api["Keyspace"]>} */
 export const updateKeyspace = ({ name, revision }, json) =>
   call("PATCH", space(name), { json: { ...json, if_revision: revision } });

@@ -80,3 +80,11 @@ export function keyName({ key, sort }) {
   });
   return names.join(" › ");
 }
+
+/** Returns the bytes, in hexadecimal, of a key that `keyName` shows as `name`. @param {string} name */
+export function hexOfName(name) {
+  if (/^0x([0-9a-f]{2})+$/i.test(name) && textOf(fromHex(name.slice(2))) === undefined)
+    return name.slice(2).toLowerCase();
+  const text = name.replace(/\\u\{([0-9a-f]{1,4})\}/g, (_, code) => String.fromCharCode(parseInt(code, 16)));
+  return textToHex(text.replaceAll("␍", "\r"));
+}

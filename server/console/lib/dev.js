@@ -7,7 +7,7 @@ import { call, gateway, isProblem } from "./http.js";
 /** Undefined if a node serves the console. @type {{nodes: DevNode[], partition: string | null} | undefined} */
 export let dev;
 
-const running = () => dev?.nodes.filter((node) => node.condition === "running").map((node) => node.name);
+export const running = () => dev?.nodes.filter((node) => node.condition === "running").map((node) => node.name);
 
 /** Starts a session with the gateway, if there is one. */
 export async function connect() {

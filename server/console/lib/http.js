@@ -41,6 +41,9 @@ function lost(method) {
 /** @type {(error: unknown, ...names: string[]) => boolean} */
 export const isProblem = (error, ...names) => error instanceof Problem && names.includes(error.problem ?? "");
 
+/** Whether a request failed because nodes are down or cut off. @param {unknown} error */
+export const isOutage = (error) => error instanceof Problem && [0, 502, 503, 504].includes(error.status);
+
 /** @type {(method: string, path: string, options?: Options) => Promise<Response>} */
 export async function send(method, path, { query = {}, headers, body, json, node, signal } = {}) {
   const pairs = Object.entries(query).flatMap(([name, value = ""]) => {

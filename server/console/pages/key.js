@@ -1,12 +1,14 @@
 // One key: its value or its conflict, its replicas, and its past resolutions.
 
+import { majority } from "../lib/alarms.js";
 import * as api from "../lib/api.js";
 import { keyName, sizeOf, toHex } from "../lib/bytes.js";
+import { dev } from "../lib/dev.js";
 import { fill, h } from "../lib/dom.js";
 import { count, duration } from "../lib/format.js";
 import { events, isProblem } from "../lib/http.js";
-import { sleep } from "../lib/router.js";
-import { checkbox, dialog, field, input, valueEditor } from "../ui/forms.js";
+import { every, sleep } from "../lib/router.js";
+import { checkbox, dialog, field, input, textField, valueEditor } from "../ui/forms.js";
 import { ANSWERS, downloadButton, mergeView, provenance, wholeContent } from "../ui/merge.js";
 import { hasConflicts, isAtomic, isLattice, isReplicatedType, policyBadge } from "../ui/policy.js";
 import { isTruncated, valueView } from "../ui/value.js";
@@ -20,6 +22,7 @@ import {
   link,
   messageOf,
   muted,
+  notice,
   row,
   table,
   toast,
@@ -31,11 +34,16 @@ import { logTable } from "./conflicts.js";
 /** @import { Child } from "../lib/dom.js" */
 /** @import { Page } from "../lib/router.js" */
 
+const WRITE_BACK_POLL_MS = 1000;
+
 /** @type {(key: Key) => (dot: Api["Dot"]) => Promise<Api["KeyVersion"][]>} */
 const rereader = (key) => async (dot) => (await api.explain(key, dot)).versions;
 
 /** @param {Api["ExplainReply"]} state */
 const isConflict = ({ policy, versions }) => hasConflicts(policy) && versions.length > 1;
+
+/** Whether readers get the policy's answer to a conflict that the replicas still hold. @param {Api["ExplainReply"]} state */
+const isAnswered = (state) => isConflict(state) && ["value", "deleted"].includes(state.answer?.kind ?? "");
 
 /**
  * Returns a key's state. `explain` may show an atomic version that no majority has chosen, so that one comes from a get.
@@ -79,6 +87,7 @@ function valueFields(content) {
   ];
   return {
     view: [editor.view, field("Content type", type)],
+    focus: editor.focus,
     get: async () => ({ bytes: await editor.bytes(), type: type.value }),
   };
 }
@@ -89,14 +98,41 @@ const undoNote = (settings) =>
     ? `You can undo that in the conflict log for up to ${duration(settings.conflict_log_ms)}.`
     : "The conflict log is off, so that cannot be undone.";
 
+/** Warns of a resolution that is bound to fail. @param {Api["ExplainReply"]} state */
+function majorityNote(state) {
+  if (state.replicas.filter((it) => !it.error).length >= majority(state.replicas.length)) return false;
+  const advice = dev?.partition ? " Heal the network, or choose another node under “Via node”." : "";
+  return notice("warn", `This needs a majority of the replicas, but no answer came from ${silent(state)}.${advice}`);
+}
+
+/** Shows a version as a text that can be copied. @type {(key: Key, version: Api["KeyVersion"], index: number) => HTMLElement} */
+function sourceField(key, version, index) {
+  const { content } = version;
+  const notes = [
+    !content && "This write deleted the key",
+    content?.value_hex && "Hexadecimal",
+    content && isTruncated(content) && "Only the beginning",
+    provenance(version),
+  ];
+  const hint = notes.filter(Boolean).join(" · ");
+  const { view, area } = textField(`Version ${index + 1}`, content?.value_hex || content?.value || "", 5, hint);
+  area.readOnly = true;
+  return h("div", "", view, content && isTruncated(content) && downloadButton(version, rereader(key)));
+}
+
 /** Unlike a put, a resolution is logged. It keeps the expiry by itself. @type {(key: Key, state: Api["ExplainReply"], settings?: Api["KeyspaceSettings"]) => Promise<void>} */
 async function mergeByHand(key, state, settings) {
   const [content, start] = await startOf(key, state);
   const fields = valueFields(content);
+  const sources = h(
+    "div",
+    "sides",
+    state.versions.map((version, index) => sourceField(key, version, index)),
+  );
   const effect = muted(
     `This starts from ${start}, and replaces all ${state.versions.length} versions. ${undoNote(settings)}`,
   );
-  dialog("Merge by hand", [effect, fields.view], "Save", async (attempts) => {
+  dialog("Merge by hand", [majorityNote(state), sources, effect, fields.view], "Save", async (attempts) => {
     const { bytes, type } = await fields.get();
     await finish(
       key,
@@ -104,6 +140,7 @@ async function mergeByHand(key, state, settings) {
       "Saved.",
     );
   });
+  fields.focus();
 }
 
 /** @type {(key: Key, state: Api["ExplainReply"], settings?: Api["KeyspaceSettings"]) => Promise<void>} */
@@ -176,16 +213,23 @@ async function contents(key, state, takesOperations, settings) {
   const pick = ({ dots, content }, number) =>
     dialog(
       `Keep version ${number}`,
-      h("p", "", `This discards ${count(versions.length - 1, "other version")}. ${undoNote(settings)}`),
+      [
+        h("p", "", `This discards ${count(versions.length - 1, "other version")}. ${undoNote(settings)}`),
+        majorityNote(state),
+      ],
       "Keep",
       (attempts) =>
         finish(key, api.resolve(key, attempts, { context, pick: dots[0] }), `Kept version ${number}.`, !content),
     );
-  return mergeView({
+  const answer = state.answer?.content
+    ? valueView(state.answer.content)
+    : empty(ANSWERS.deleted, "Readers get no value.");
+  const merge = mergeView({
     ...state,
     reread: rereader(key),
     action: (version, number) => isConflict(state) && button("Keep this", () => pick(version, number), "small"),
   });
+  return [isAnswered(state) && card("Value", "the policy’s answer, which is not stored yet", answer), merge];
 }
 
 /** @param {Api["ExplainReply"]} state */
@@ -243,17 +287,26 @@ export async function key(params, signal) {
   const keyspace = await api.keyspace(key.keyspace);
   const takesOperations = await isReplicatedType(keyspace);
   const [about, actions, body] = [h("span", "region"), h("div", "region"), h("div", "region")];
+  let awaitsWriteBack = false;
   const draw = async () => {
     const state = await stateOf(key, keyspace.settings?.policy);
+    awaitsWriteBack = isAnswered(state) && !keyspace.settings?.write_back_never;
     const none = !keyspace.settings?.conflict_log_ms
       ? empty("The conflict log is off", "Turn it on in the keyspace’s settings.")
       : state.log_note
-        ? empty("Not known", state.log_note)
+        ? empty(
+            "Not known",
+            silent(state) ? `The log could not be read. No answer came from ${silent(state)}.` : state.log_note,
+          )
         : empty("No resolutions", "The log has no entry for this key.");
     const history =
       hasConflicts(state.policy) && card("Past resolutions", null, logTable(key.keyspace, state.entries, none));
     fill(body, await contents(key, state, takesOperations, keyspace.settings), replicas(state), history);
-    fill(about, policyBadge(keyspace), isConflict(state) && badge("open conflict", "warn"));
+    fill(
+      about,
+      policyBadge(keyspace),
+      isAnswered(state) ? badge("resolved", "good") : isConflict(state) && badge("open conflict", "warn"),
+    );
     fill(
       actions,
       state.versions.some((it) => it.content) && button("Delete", () => remove(key, state)),
@@ -266,6 +319,11 @@ export async function key(params, signal) {
     );
   };
   await draw();
+  const followWriteBack = async () => {
+    if (awaitsWriteBack && !isAnswered(await api.explain(key))) await draw();
+  };
+  // After a failure, the next round tries again.
+  void every(WRITE_BACK_POLL_MS, signal, () => followWriteBack().catch(() => {}));
   const trail = [link("Keyspaces", "keyspaces"), link(key.keyspace, "keyspace", { keyspace: key.keyspace })];
   return [
     heading({ trail, title: keyName(key), about }, watchSwitch(key, signal, draw), button("Refresh", draw), actions),

@@ -1,7 +1,7 @@
 // The list of keyspaces, and the keys of one.
 
 import * as api from "../lib/api.js";
-import { keyOf, sizeOf } from "../lib/bytes.js";
+import { hexOfName, keyOf, sizeOf, textToHex } from "../lib/bytes.js";
 import { copiesText } from "../lib/datacenters.js";
 import { h } from "../lib/dom.js";
 import { count, duration, number, size, time } from "../lib/format.js";
@@ -145,6 +145,17 @@ function summary({ reply, problem }) {
   ];
 }
 
+/**
+ * Returns the key that a user means: the one that lists show by this name, or else the one with this very text.
+ * @type {(keyspace: string, name: string, read?: string) => Promise<{hex: string}>}
+ */
+async function keyNamed(keyspace, name, read) {
+  const [shown, literal] = [{ hex: hexOfName(name) }, { hex: textToHex(name) }];
+  if (shown.hex === literal.hex) return literal;
+  const { items, next } = await api.scan(keyspace, { key: shown, read, show: "keys" });
+  return items.length || next ? shown : literal;
+}
+
 /** @type {(keyspace: Api["Keyspace"], params: Record<string, string>, signal: AbortSignal) => Promise<Child>} */
 async function keys(keyspace, params, signal) {
   const [{ name }, { find, prefix, page, read, match }] = [keyspace, params];
@@ -156,7 +167,8 @@ async function keys(keyspace, params, signal) {
   const isExact = find && match === "exact";
   if (!isExact && (find || prefix)) return search(name, params, signal, queried);
 
-  const query = { key: find, prefix, read, show: queried ? "keys" : "values", limit: api.PAGE_ITEMS };
+  const key = find && (await keyNamed(name, find, read));
+  const query = { key, prefix, read, show: queried ? "keys" : "values", limit: api.PAGE_ITEMS };
   const { items, next } = await api.collect(
     page,
     (page) => api.scan(name, { ...query, page }),

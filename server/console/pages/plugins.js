@@ -62,7 +62,9 @@ function upload() {
   ];
   const hint = "WebAssembly, at most 8 MiB. The cluster compiles it and checks the merge laws. No keyspace changes.";
   dialog("Upload a plugin", [field("Module", file, hint), field("Name", name)], "Upload", async () => {
-    const { plugin } = await api.upload(name.value.trim(), file.files?.[0] ?? new Blob());
+    const module = file.files?.[0];
+    if (!module?.size) throw new Error("This file is empty.");
+    const { plugin } = await api.upload(name.value.trim(), module);
     go("plugin", { hash: plugin?.hash });
   });
 }

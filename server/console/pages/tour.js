@@ -32,9 +32,13 @@ const STEPS = [
 const asJson = (value) => ({ bytes: bytesOf({ value }), type: "application/json" });
 
 /** @typedef {{person: string, node: string, text: string, isSaved: boolean}} Side */
-/** @typedef {{key: Key, context: string, sides: Side[], isCut: boolean}} Progress */
-/** It outlasts the page, so that the visitor can look around between steps. @type {Progress | undefined} */
-let progress;
+/** @typedef {{key: Key, context: string, sides: Side[], hasCut: boolean}} Progress */
+/** It outlasts the page and a reload, so that the visitor can look around between steps. @type {Progress | null} */
+let progress = JSON.parse(sessionStorage.getItem("tour") ?? "null");
+addEventListener("pagehide", () => sessionStorage.setItem("tour", JSON.stringify(progress)));
+
+/** The banner and the terminal can heal the network too. */
+const isCut = () => Boolean(progress?.hasCut && dev?.partition);
 
 /** Repeats `attempt` while nodes are still reconnecting. @type {<T>(attempt: () => Promise<T>) => Promise<T>} */
 async function whenConnected(attempt) {
@@ -63,7 +67,7 @@ async function store() {
     text: JSON.stringify(cart, null, 2),
     isSaved: false,
   }));
-  progress = { key, context, sides, isCut: false };
+  progress = { key, context, sides, hasCut: false };
 }
 
 /** @type {(key: Key, signal: AbortSignal) => Promise<void>} */
@@ -77,13 +81,13 @@ async function heal(key, signal) {
     [entry] = (await api.explain(key)).entries;
   }
   if (signal.aborted) return;
-  progress = undefined;
+  progress = null;
   if (entry) go("resolution", { keyspace: KEYSPACE, id: entry.id, from: "tour" });
   else go("key", key);
 }
 
 /** @type {(progress: Progress, index: number, draw: () => void) => HTMLElement} */
-function sideView({ key, context, sides, isCut }, index, draw) {
+function sideView({ key, context, sides }, index, draw) {
   const [side, base] = [sides[index], { value: JSON.stringify(CART) }];
   const editor = textField(`${side.person}’s change`, side.text, 7);
   editor.area.oninput = () => (side.text = editor.get());
@@ -95,7 +99,7 @@ function sideView({ key, context, sides, isCut }, index, draw) {
     draw();
   };
   const body =
-    isCut && !side.isSaved
+    isCut() && !side.isSaved
       ? h("div", "padded", form(editor.view, `Save ${side.person}’s cart`, save))
       : valueView(side.isSaved ? { value: side.text } : base, base);
   const view = card(`${side.person}, on node ${side.node}`, side.isSaved && badge("saved", "good"), body);
@@ -116,24 +120,27 @@ export async function tour(_, signal) {
     ];
   }
   const body = h("div", "region");
+  let isDrawnCut = false;
   const draw = () => {
     const now = progress;
-    const step = !now ? 0 : !now.isCut ? 1 : now.sides.every((side) => side.isSaved) ? 3 : 2;
+    isDrawnCut = isCut();
+    const step = !now ? 0 : now.sides.every((side) => side.isSaved) ? 3 : isCut() ? 2 : 1;
     const advance = async () => {
       if (now && step === 3) return heal(now.key, signal);
-      if (now) await command(`cut ${now.sides[0].node}`).then(() => (now.isCut = true));
+      if (now) await command(`cut ${now.sides[0].node}`).then(() => (now.hasCut = true));
       else await store();
       draw();
     };
-    const restart = () => {
-      progress = undefined;
+    const restart = async () => {
+      if (isCut()) await command("heal");
+      progress = null;
       draw();
     };
     const steps = STEPS.map(([name], index) =>
       h("li", { class: index < step && "done", "aria-current": index === step && "step" }, name),
     );
     const [label, text] = STEPS[step];
-    const wire = h("div", `wire ${now?.isCut ? "bad" : "good"}`, now?.isCut ? "partitioned" : "connected");
+    const wire = h("div", `wire ${isCut() ? "bad" : "good"}`, isCut() ? "partitioned" : "connected");
     fill(
       body,
       h(
@@ -155,5 +162,9 @@ export async function tour(_, signal) {
     /** @type {HTMLElement | null} */ (body.querySelector(".primary"))?.focus();
   };
   draw();
+  // A step that is under way draws its own result.
+  addEventListener("devchange", () => isDrawnCut === isCut() || body.querySelector("[aria-busy]") || draw(), {
+    signal,
+  });
   return [title, body];
 }

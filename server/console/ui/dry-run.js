@@ -28,7 +28,8 @@ function findingView(keyspace, finding) {
   const changes = linesView(
     diff.map((line) => ({
       kind: line[0] === "+" ? "added" : line[0] === "-" ? "removed" : "same",
-      text: line.replace(/^[-+ ] ?/, ""),
+      // For terminals, the node puts backticks around the value that ends a line.
+      text: line.replace(/^[-+ ] ?/, "").replace(/`(.*)`( \(\d+ bytes\))?$/, "$1$2"),
     })),
   );
   return h("div", "finding", title, fails ? h("pre", "", after.reason) : changes);

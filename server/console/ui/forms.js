@@ -130,7 +130,7 @@ export function dialog(title, body, label, submit) {
   element.showModal();
 }
 
-/** Edits a value as text or hexadecimal digits, or takes it from a file. @type {(label: string, content?: Value) => {view: Child, bytes: () => Promise<Uint8Array<ArrayBuffer>>}} */
+/** Edits a value as text or hexadecimal digits, or takes it from a file. @type {(label: string, content?: Value) => {view: Child, focus: () => void, bytes: () => Promise<Uint8Array<ArrayBuffer>>}} */
 export function valueEditor(label, { value = "", value_hex } = {}) {
   const [text, file, refusal] = [
     textField(label, value_hex || value, 9),
@@ -167,6 +167,7 @@ export function valueEditor(label, { value = "", value_hex } = {}) {
   };
   return {
     view: [text.view, h("div", "columns", field("Edit as", format), field("Or use a file", file)), refusal],
+    focus: () => text.area.focus(),
     bytes,
   };
 }

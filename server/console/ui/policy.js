@@ -1,12 +1,14 @@
 // Shows and changes a keyspace's policy and settings.
 
+import { majority } from "../lib/alarms.js";
 import * as api from "../lib/api.js";
 import { copiesText, datacentersOf, parseCopies } from "../lib/datacenters.js";
 import { fill, h } from "../lib/dom.js";
 import { duration, shortHash } from "../lib/format.js";
+import { isProblem } from "../lib/http.js";
 import { go, reload } from "../lib/router.js";
 import { checkbox, dialog, field, input, select, textField } from "./forms.js";
-import { badge, button, link, toast } from "./widgets.js";
+import { badge, button, link, notice, toast } from "./widgets.js";
 
 const DAY_MS = 86_400_000;
 const LOG_MS_DEFAULT = 7 * DAY_MS;
@@ -59,7 +61,11 @@ export function rollbackButton(keyspace) {
     const logged = keyspace.settings?.conflict_log_ms ? " You can undo them in the conflict log." : "";
     const text = `${keyspace.name} returns to ${former} and the configuration that it had. Stored resolutions stay.${logged}`;
     dialog("Roll back the policy", h("p", "", text), "Roll back", async () => {
-      await api.rollBack(keyspace);
+      await api.rollBack(keyspace).catch((error) => {
+        if (!isProblem(error, "conflict")) throw error;
+        reload();
+        throw new Error("Nothing was rolled back, because the keyspace has changed meanwhile. Cancel to see it.");
+      });
       toast(`Rolled ${keyspace.name} back.`);
       reload();
     });
@@ -86,10 +92,12 @@ async function copiesField(keyspace) {
 
 /**
  * Creates a keyspace, or changes one.
- * @param {Api["Keyspace"]} [keyspace]
+ * @param {Api["Keyspace"]} [shown] The keyspace as the page shows it, which may be out of date.
  * @param {{plugin: Api["Plugin"], config?: string}} [attach] What to propose instead of the current policy.
+ * @param {string} [warning]
  */
-export async function settingsDialog(keyspace, attach) {
+export async function settingsDialog(shown, attach, warning) {
+  const keyspace = shown && (await api.keyspace(shown.name));
   const [{ plugins }, copies, pluginNow] = await Promise.all([
     api.plugins(),
     copiesField(keyspace),
@@ -172,6 +180,7 @@ export async function settingsDialog(keyspace, attach) {
 
   const quorums = h("div", "columns", field("Replicas", n), readField, writeField);
   const body = [
+    warning && notice("warn", warning),
     !keyspace && field("Name", name),
     field("Policy", policy, about),
     unlawful.view,
@@ -183,6 +192,8 @@ export async function settingsDialog(keyspace, attach) {
   ];
   /** Only changes are sent, so that other settings stay exactly as they are. @type {<T>(value: T, former: T) => T | undefined} */
   const changed = (value, former) => (value === former ? undefined : value);
+  /** An empty field means the default, to which a node cannot reset a quorum. @param {HTMLInputElement} control */
+  const quorumOf = (control) => Number(control.value) || (now ? majority(now.n) : 0);
   dialog(
     keyspace ? `Settings of ${keyspace.name}` : "New keyspace",
     body,
@@ -197,17 +208,26 @@ export async function settingsDialog(keyspace, attach) {
         conflict_log_ms: logField.hidden || (logMs === logNow && logMs === logDefault()) ? undefined : logMs,
         copies: copies.chosen(),
         n: changed(Number(n.value), now?.n ?? 0),
-        r: r.disabled ? undefined : changed(Number(r.value), now?.r ?? 0),
-        w: w.disabled ? undefined : changed(Number(w.value), now?.w ?? 0),
+        r: r.disabled ? undefined : changed(quorumOf(r), now?.r ?? 0),
+        w: w.disabled ? undefined : changed(quorumOf(w), now?.w ?? 0),
         allow_unlawful_plugin: changed(!unlawful.view.hidden && unlawful.box.checked, false),
       };
       if (Object.values(settings).every((value) => value === undefined)) return;
-      const saved = await (keyspace
-        ? api.updateKeyspace(keyspace, settings)
-        : api.createKeyspace(name.value.trim(), settings));
-      toast(`${keyspace ? "Saved" : "Created"} ${saved.name}.`);
-      if (keyspace) reload();
-      else go("keyspace", { keyspace: saved.name });
+      if (!keyspace) {
+        const created = await api.createKeyspace(name.value.trim(), settings);
+        toast(`Created ${created.name}.`);
+        return go("keyspace", { keyspace: created.name });
+      }
+      try {
+        await api.updateKeyspace(keyspace, settings);
+        toast(`Saved ${keyspace.name}.`);
+      } catch (error) {
+        if (!isProblem(error, "conflict")) throw error;
+        const why =
+          "Nothing was saved, because the keyspace has changed meanwhile. This form starts from its new settings.";
+        await settingsDialog(keyspace, attach, why);
+      }
+      reload();
     },
   );
 }

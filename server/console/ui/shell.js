@@ -1,13 +1,17 @@
 // What surrounds every page: the navigation, the user, the theme and the controls of `merganser dev`.
 
-import { command, dev } from "../lib/dev.js";
+import { isUnreachable } from "../lib/alarms.js";
+import * as api from "../lib/api.js";
+import { command, dev, running } from "../lib/dev.js";
 import { h, svg, update } from "../lib/dom.js";
 import { gateway } from "../lib/http.js";
-import { href, reload } from "../lib/router.js";
+import { href, reload, sleep } from "../lib/router.js";
 import { signOut } from "../pages/sign-in.js";
 import { field, select } from "./forms.js";
-import { button, link, muted, notice, toasts } from "./widgets.js";
+import { button, link, muted, notice, row, toasts } from "./widgets.js";
+/** @import { DevNode } from "../lib/dev.js" */
 
+const RECONNECT_MS_MAX = 10_000;
 /** The first of a section's pages is its link. The icon is an SVG path. */
 const SECTIONS = [
   {
@@ -39,8 +43,26 @@ function setTheme(theme) {
   localStorage.setItem("theme", theme);
 }
 
+/** Ends the partition, and draws the page again once the nodes have reconnected. */
+async function heal() {
+  const page = location.hash;
+  await command("heal");
+  /** @param {Api["StatusReply"]} status */
+  const isApart = ({ nodes }) =>
+    nodes.some((it) => running()?.includes(it.name) && (isUnreachable(it) || it.health === "suspect"));
+  const deadline = performance.now() + RECONNECT_MS_MAX;
+  while (performance.now() < deadline && (await api.status().then(isApart, () => false))) await sleep(250);
+  if (location.hash === page) reload();
+}
+
+/** The Cluster page, which has the other controls, needs a running node. @param {DevNode} node */
+function startButton({ name, condition }) {
+  const [label, word] = condition === "paused" ? ["Resume", "resume"] : ["Start", "restart"];
+  return button(`${label} ${name}`, () => command(`${word} ${name}`).then(reload), "small");
+}
+
 function showDev() {
-  const choices = dev?.nodes.filter(({ condition }) => condition === "running").map(({ name }) => [name]) ?? [];
+  const choices = running()?.map((name) => [name]) ?? [];
   const choose = select(choices, gateway.node, (name) => {
     gateway.node = name;
     reload();
@@ -48,15 +70,16 @@ function showDev() {
   update(node, h("label", "field", "Via node", choose));
   update(
     banner,
+    dev && !choices.length && notice("bad", "No node is running.", row(dev.nodes.map(startButton))),
     dev?.partition &&
       notice(
         "warn",
         [
           "The network is partitioned: ",
           h("strong", "", dev.partition),
-          ". Keys are read from one replica, unless they are atomic.",
+          ". Keys are read from one replica, unless they are atomic. Settling a conflict and reading the log need a majority.",
         ],
-        button("Heal", () => command("heal").then(reload), "small"),
+        button("Heal", heal, "small"),
       ),
   );
 }
