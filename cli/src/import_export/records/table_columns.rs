@@ -50,9 +50,11 @@ impl Columns {
     }
 
     /// Returns whether a row lacks cells, but only in columns that the observed rows leave empty. Without a whole
-    /// row, nothing shows that the missing columns are the last ones.
+    /// row, nothing shows that the missing columns are the last ones. A row that ends with a delimiter has lost another.
     pub(super) fn lacks_only_unused(&self, cells: &[&str]) -> bool {
-        self.has_whole_row && (self.used..self.names.len()).contains(&cells.len())
+        self.has_whole_row
+            && filled_width(cells) == cells.len()
+            && (self.used..self.names.len()).contains(&cells.len())
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

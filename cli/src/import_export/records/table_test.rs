@@ -135,6 +135,7 @@ fn a_row_may_lack_unused_columns() {
         ],
     );
     let (flags, short) = ("--key id --value a", "failed: line 3: the header has 3 cells…");
+    check("id,a,b,c\n1,x,y,\n2,z,\n", flags, &["1 = x", "failed: line 3: the header has 4 cells…"]);
     check("id,a,b\n1,x,\n2\n", flags, &["1 = x", short]);
     check("id,a,b\n1,x,\n2,y\n3,z,w\n", flags, &["1 = x", short, "3 = z"]);
     check("id,a,b\n1,x\n2,y\n", flags, &["failed: line 2: the header has 3 cells…", short]);
