@@ -15,7 +15,7 @@ use merganser_core::base::id::Dot;
 use merganser_core::cluster::conflict::{Answer, LogEntry};
 use merganser_core::model::plugin::{Base, REPORT_PATHS_MAX};
 use merganser_core::model::request::WriteMerge;
-use merganser_core::model::version::DotSet;
+use merganser_core::model::version::{DotSet, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A client's change to one field.
@@ -59,6 +59,8 @@ pub struct Ledger {
     pub needed: BTreeMap<OpIndex, DotSet>,
     /// The documents that coordinators stored, in that order.
     pub stored: Vec<Stored>,
+    /// The documents in proposals, which the next round may replace before any node commits them.
+    pub proposed: BTreeMap<Dot, Version>,
     /// The versions that the trace has described.
     pub traced: BTreeSet<Dot>,
     /// The deletes that clients sent.

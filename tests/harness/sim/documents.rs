@@ -435,6 +435,7 @@ impl World {
                 self.history.ledger.on_stored(op, *dot);
             }
         }
+        self.note_replaced_proposals(node, siblings)?;
         for (dot, version) in siblings.values() {
             if self.history.ledger.stored.iter().rev().any(|stored| stored.dot == *dot) {
                 continue;
@@ -460,6 +461,23 @@ impl World {
             }
             c57_nothing_returns::on_stored(&mut self.history, stored)?;
             c46_edits::on_document(&self.history, &document, &lineage)?;
+        }
+        Ok(())
+    }
+
+    /// Records the checked writes that have taken effect in these versions, although no node has stored their own.
+    fn note_replaced_proposals(&mut self, node: usize, siblings: &Siblings) -> Check {
+        let History { inferred, ledger, .. } = &mut self.history;
+        let is_replaced =
+            |dot: &Dot, _: &mut Version| inferred.contains(dot) && siblings.seen().contains(*dot);
+        for (dot, version) in Vec::from_iter(ledger.proposed.extract_if(.., is_replaced)) {
+            if self.history.ledger.stored.iter().all(|stored| stored.dot != dot)
+                && let Some(document) = version.content.value().and_then(|value| Document::decode(value))
+            {
+                let (lineage, held) = (writes_of(dot, &version), Default::default());
+                let stored = Stored::new(&self.history, node, dot, document, lineage, &held);
+                c57_nothing_returns::on_stored(&mut self.history, stored)?;
+            }
         }
         Ok(())
     }

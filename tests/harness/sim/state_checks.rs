@@ -344,6 +344,8 @@ impl World {
                 && let Ok(KeyState::Causal(siblings)) = codec::proposal_in(proposal)
             {
                 self.descents.on_proposed(&siblings);
+                let documents = siblings.values().filter(|(_, version)| version.log.is_some());
+                self.history.ledger.proposed.extend(documents.cloned());
             }
         }
         if self.atomic.is_void {
