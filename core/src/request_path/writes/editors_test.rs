@@ -263,6 +263,18 @@ fn successor_covers_the_attempt_of_a_deleted_retry() {
 }
 
 #[test]
+fn resend_overwrites_no_edit_that_builds_on_its_first_attempt() {
+    check(merge_at_write(), "id=1 tea=2", |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        let resend = scene.edit(&ada, "tea=1");
+        scene.save(a, &mut ada, "tea=1");
+        scene.save(b, &mut ada, "tea=2");
+        scene.send(b, &resend);
+        assert_eq!(scene.read(b).document, "id=1 tea=2");
+    });
+}
+
+#[test]
 fn later_blind_put_wins() {
     check(merge_at_write(), "id=1 x=2 y=2", |scene, [a, b, _]| {
         scene.split_at("id=1");

@@ -197,6 +197,25 @@ fn joined_write_waits_for_a_crossed_retry() {
     });
 }
 
+#[test]
+fn crossed_retries_are_reported_and_replayed_edit_by_edit() {
+    for [a, b, c] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write());
+        scene.split_at("id=1");
+        let [removal, milk] = ["tea=", "milk=1"].map(|change| scene.patch(change));
+        scene.send(a, &milk);
+        scene.update(a, "tea=1");
+        scene.send(a, &removal);
+        scene.update(a, "tea=2");
+        scene.update(a, "tea=");
+        scene.retry(b, &removal);
+        scene.retry(b, &milk);
+        scene.update(b, "n=1");
+        assert_eq!(scene.heal(), "id=1 milk=1 n=1");
+        assert!(is_guess(scene, c, Level::All));
+    }
+}
+
 /// All sides keep counting, and some writes of a few shared fields first reach the wrong side. Their retries may take a few
 /// steps, and so can cross. Returns what the healed key reads as, and what it should.
 fn random_history(seed: u64) -> (String, String) {

@@ -99,7 +99,7 @@ pub(crate) enum RunKind {
     Successor,
     /// The values are the coordinator's document before and after each edit.
     Merged,
-    /// Like `AsSent`, for a retry whose first attempt other edits may build on, although it has not arrived.
+    /// Like `AsSent`, for a retry or a resend whose first attempt other edits may build on, although it has not arrived.
     Retry,
     /// The values are the client's base, and the value that it sent.
     AsSent,
@@ -343,6 +343,13 @@ impl EditLog {
         let needed = DotSet::union(sent.chain(self.checkpoint.iter().map(|it| &it.awaited)));
         let seen = DotSet::union(self.runs.iter().filter(|run| run.kind.is_complete()).map(|run| &run.seen));
         needed.minus(&self.contained()).minus(&self.deleted).minus(&seen)
+    }
+
+    /// Returns writes that cannot follow these `edits`, because an edit builds on them that came here before one of those.
+    pub(crate) fn needed_earlier_than(&self, edits: &DotSet) -> DotSet {
+        let edits = edits.intersection(&self.contained());
+        let runs = self.runs.iter().filter(|run| !run.kind.is_complete() && !edits.within(&run.seen));
+        DotSet::union(runs.map(|run| &run.seen))
     }
 
     /// Returns writes that were made before this time, because edits from before it build on them.

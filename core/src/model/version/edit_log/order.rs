@@ -50,6 +50,8 @@ pub(super) struct Order<'a> {
     pub(super) steps: Vec<Placed<'a>>,
     /// The writes whose place is a guess.
     pub(super) doubts: Vec<Dot>,
+    /// The attempts that were left out.
+    pub(super) abandoned: Vec<Dot>,
 }
 
 impl Step<'_> {
@@ -179,7 +181,7 @@ impl EditLog {
             doubts.extend((!is_in_place).then(|| step.dot()));
         }
         assert_eq!(steps.len(), counted.len(), "every step that counts is replayed once");
-        Order { steps, doubts }
+        Order { steps, doubts, abandoned: skipped.iter().map(Step::dot).collect() }
     }
 }
 

@@ -10,6 +10,7 @@ use super::{Before, Checkpoint, EditLog, RunKind};
 use crate::base::id::Dot;
 use crate::model::version::{DotSet, Siblings, Stamp};
 use bytes::Bytes;
+use std::ops::Range;
 
 /// The most bytes of earlier values that one join restores.
 pub(crate) const RESTORED_BYTES_MAX: usize = 32 << 20;
@@ -113,6 +114,9 @@ impl EditLog {
     /// Plans the replay of the first `count` steps. The key has `known` writes.
     fn plan(&self, order: &Order, count: usize, known: &DotSet, combined: Combined) -> Plan {
         let skipped = order.known(count);
+        let is_guess = self.is_guess(order, skipped..count, known);
+        // In a wrong order, a value that the log has replaced may be there again. Edits that cancel out would leave it.
+        let combines = |kind: RunKind| combined == Combined::All || (kind.is_complete() && !is_guess);
         let mut start = match (&order.steps[..skipped], &self.checkpoint) {
             ([.., Placed { step, result: Some(value), .. }], _) => Some((step.dot(), *value)),
             (_, Some(Checkpoint { tips, value, .. })) => tips.last_dot().map(|dot| (dot, *value)),
@@ -122,19 +126,20 @@ impl EditLog {
         for Placed { step, .. } in &order.steps[skipped..count] {
             let (dot, before, after) = (step.dot(), step.from.value, step.to.value);
             match merges.last_mut() {
-                Some(last)
-                    if last.2 == before && (combined == Combined::All || step.run.kind.is_complete()) =>
-                {
-                    (last.0, last.2) = (dot, after)
-                }
+                Some(last) if last.2 == before && combines(step.run.kind) => (last.0, last.2) = (dot, after),
                 // The first edit that is left supplies the whole document, even if its base was deleted.
                 None if start.is_none_or(|(_, value)| value == before) => start = Some((dot, after)),
                 _ => merges.push((dot, before, after)),
             }
         }
+        Plan { start, merges, is_guess }
+    }
 
-        // The doubts about earlier steps were reported when their result was stored.
-        let joined = order.dots(skipped);
+    /// Returns whether a replay of these steps, onto the result of the earlier ones, may be wrong.
+    fn is_guess(&self, order: &Order, replayed: Range<usize>, known: &DotSet) -> bool {
+        // A doubt was reported when the earlier result was stored, unless an attempt has arrived since.
+        let joined = order.dots(replayed.start);
+        let is_new = |dots: &[Dot]| dots.iter().any(|dot| !joined.contains(*dot));
         let is_doubtful = |Placed { step, .. }: &Placed| {
             let is_late = |checkpoint: &Checkpoint| {
                 step.run.kind == RunKind::Successor
@@ -144,9 +149,9 @@ impl EditLog {
             self.checkpoint.as_ref().is_some_and(is_late)
                 || self.may_have_forgotten(&step.run.seen_at(step.from.counter), known)
         };
-        let is_guess = order.doubts.iter().any(|dot| !joined.contains(*dot))
-            || order.steps[skipped..count].iter().any(is_doubtful);
-        Plan { start, merges, is_guess }
+        is_new(&order.doubts)
+            || (!order.doubts.is_empty() && is_new(&order.abandoned))
+            || order.steps[replayed].iter().any(is_doubtful)
     }
 
     /// Plans a replay onto the version with this dot, contained writes, awaited writes and value.
@@ -197,7 +202,7 @@ impl EditLog {
 }
 
 impl Plan {
-    /// Returns `None` if a delta is malformed, or if the document used to be far larger than the plan has assumed.
+    /// Returns `None` if a delta is malformed, or if the earlier values are far larger than the plan has assumed.
     fn restore(self, values: &mut Values) -> Option<Replay> {
         let mut needed = Vec::from_iter(self.merges.iter().flat_map(|(_, before, after)| [*before, *after]));
         needed.sort_unstable();

@@ -90,9 +90,9 @@ impl EditLog {
     pub(crate) fn unexpired<'a>(versions: impl Iterator<Item = &'a (Dot, Version)>, now: Millis) -> EditLog {
         let (expired, live): (Vec<_>, Vec<_>) = versions.partition(|(_, version)| version.is_expired(now));
         let mut log = EditLog::of(live.into_iter());
+        let kept = if expired.is_empty() { DotSet::new() } else { log.contained() };
         for entry @ (_, version) in expired {
             log.forget_until(version.stamp);
-            let kept = log.contained();
             if !kept.is_empty() {
                 log.forgotten.join(&Part::of(entry, None).log.contained().minus(&kept));
             }

@@ -4,6 +4,7 @@ use super::stages::{Standing, Work};
 use super::{Document, FlowContext, Logged, Read, Stage, Step, Write, step_deadline};
 use crate::model::quorum::{Count, Scope};
 use crate::model::request::Problem;
+use crate::model::version::edit_log::EditLog;
 use crate::model::version::{Context, DotSet, KeyState, Lineage, Shown, Siblings};
 use crate::request_path::attempt::find_edit;
 
@@ -59,14 +60,7 @@ impl Document {
             return Ok(Step::AwaitTurn(step_deadline(cx)));
         }
         cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
-        let may_be_awaited = cx.write.is_retry() && !cx.write.is_connected(cx.ctx, cx.cluster_view) && {
-            // Another client may have built on the first attempt of this retry, and brought its own edit here.
-            let mut awaited = if has_log { log.awaited().minus(&known) } else { siblings.awaited() };
-            if let Some(earliest) = cx.write.earliest_attempt(cx.ctx, cx.cluster_view) {
-                awaited = awaited.minus(&log.needed_before(earliest));
-            }
-            if is_rerun { !awaited.is_empty() } else { !awaited.within(&edits) }
-        };
+        let may_be_awaited = may_be_awaited(cx, siblings, has_log.then_some(&log), &edits);
         // If no node has the client's writes, they were deleted and collected. A patch's tests then fail instead of waiting.
         let is_current = !may_be_awaited && (!is_behind || (self.has_searched && siblings.is_empty()));
         let standing = Standing {
@@ -107,6 +101,26 @@ impl Document {
         cx.write.logged = Some(Box::new(Logged { may_be_awaited, ..Logged::default() }));
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())
     }
+}
+
+/// Returns whether an earlier attempt of a put may be among the missing writes. Another client may have built on that
+/// attempt, and brought its own edit here, which the put must then not overwrite.
+fn may_be_awaited(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>, edits: &DotSet) -> bool {
+    let write = &*cx.write;
+    let may_be_resend = log.is_some() && write.checked.is_none() && !write.has_edit_id_of_request();
+    if !(write.is_retry() || may_be_resend) || write.is_connected(cx.ctx, cx.cluster_view) {
+        return false;
+    }
+    let mut awaited =
+        log.map_or_else(|| siblings.awaited(), |log| log.awaited().minus(&siblings.seen_or_inherited()));
+    if let Some(log) = log.filter(|_| !awaited.is_empty()) {
+        if let Some(earliest) = write.earliest_attempt(cx.ctx, cx.cluster_view) {
+            awaited = awaited.minus(&log.needed_before(earliest));
+        } else if !write.is_retry() {
+            awaited = awaited.minus(&log.needed_earlier_than(edits));
+        }
+    }
+    if write.is_rerun() && write.checked.is_none() { !awaited.is_empty() } else { !awaited.within(edits) }
 }
 
 /// Returns the read that fetches what this node lacks, if the put needs one.
