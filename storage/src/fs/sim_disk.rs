@@ -88,7 +88,8 @@ impl Image {
     fn write(&mut self, bytes: &[u8], offset: u64) {
         let end = offset as usize + bytes.len();
         if self.bytes.len() < end {
-            self.bytes.resize(end, 0);
+            // Unlike `resize`, this is quick in a build for tests too.
+            self.bytes.append(&mut vec![0; end - self.bytes.len()]);
         }
         self.bytes[offset as usize..end].copy_from_slice(bytes);
         self.len = self.len.max(end as u64);

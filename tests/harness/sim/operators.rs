@@ -182,15 +182,19 @@ impl World {
 
     /// Recovers the metadata log if too few voters still have the disks that it lists.
     pub(super) fn recover_log_if_voters_are_lost(&mut self) -> Check {
+        if self.are_voters_lost() { self.recover_log() } else { Ok(()) }
+    }
+
+    pub(super) fn are_voters_lost(&self) -> bool {
         let Some(layout) = self.newest_metadata().map(|it| &it.layout).filter(|it| !it.disks.is_empty())
         else {
-            return Ok(());
+            return false;
         };
         let nodes = self.machines.iter().filter_map(|it| Some((it.id, &it.process.as_ref()?.node)));
         let voters = nodes.filter(|(id, node)| {
             layout.voters.contains(id) && layout.disks.get(id) == Some(&node.ledger().disk())
         });
-        if voters.count() < layout.votes_needed() { self.recover_log() } else { Ok(()) }
+        voters.count() < layout.votes_needed()
     }
 
     fn recover_log(&mut self) -> Check {

@@ -102,7 +102,8 @@ impl World {
             let is_rotten = machine.rot.as_ref().is_some_and(Rot::is_noticed);
             !is_rotten && machine.process.as_ref().is_none_or(|process| !process.node.is_rebuilding())
         };
-        self.wait_until(self.repair_us_max(), |world| world.machines.iter().all(is_repaired))?;
+        let is_decided = |world: &World| world.machines.iter().all(is_repaired) || world.are_voters_lost();
+        self.wait_until(self.repair_us_max(), is_decided)?;
         if !self.machines.iter().all(is_repaired) {
             // A rebuild ends with a new plan, for which the operator must first replace lost voters (R26).
             self.recover_log_if_voters_are_lost()?;
