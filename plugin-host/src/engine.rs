@@ -72,19 +72,23 @@ pub(crate) fn for_compiling() -> Result<Engine, Error> {
 /// The server tries candidate plugins one at a time, so the second slot keeps `explain` from waiting for them.
 pub(crate) const DRY_RUN_SLOTS: u32 = 2;
 
+/// How many instances inline calls keep. They are of built-in modules, which have one memory.
+pub(crate) const KEPT_INSTANCES_MAX: u32 = 4;
+
 /// Creates the engine that runs plugins of this size.
 pub(crate) fn engine(limits: &Limits, size: Size) -> Result<Engine, Error> {
     // Inline calls, law checks and dry runs have instances of their own.
     let calls = limits.concurrent_calls.max(1) + 2 + DRY_RUN_SLOTS;
+    let instances = calls + KEPT_INSTANCES_MAX;
     let mut pool = PoolingAllocationConfig::new();
-    pool.total_component_instances(calls)
+    pool.total_component_instances(instances)
         // The pool must fit anything that admission accepts, so that every admitted plugin can be called.
-        .total_core_instances(calls * CORE_INSTANCES_MAX)
+        .total_core_instances(instances * CORE_INSTANCES_MAX)
         .max_core_instances_per_component(CORE_INSTANCES_MAX)
-        .total_memories(calls * MEMORIES_MAX)
+        .total_memories(calls * MEMORIES_MAX + KEPT_INSTANCES_MAX)
         .max_memories_per_component(MEMORIES_MAX)
         .max_memory_size(usize::try_from(limits.memory_max_bytes).unwrap_or(usize::MAX))
-        .total_tables(calls * TABLES_MAX)
+        .total_tables(instances * TABLES_MAX)
         .max_tables_per_component(TABLES_MAX)
         .table_elements(32 << 10)
         .table_keep_resident(64 << 10);
@@ -189,13 +193,6 @@ impl Slots {
         counts.waiting -= 1;
         counts.free -= 1;
         Slot(self)
-    }
-
-    /// Takes a slot if one is free.
-    pub(crate) fn try_acquire(&self) -> Option<Slot<'_>> {
-        let mut counts = self.counts.lock().unwrap_or_else(|e| e.into_inner());
-        counts.free = counts.free.checked_sub(1)?;
-        Some(Slot(self))
     }
 }
 

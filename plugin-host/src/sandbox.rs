@@ -1,6 +1,6 @@
 //! The sandbox of one call: the guest's memory limit, its bounded log, and the classification of failures.
 //!
-//! Each call gets a fresh [`Guest`], so no plugin state outlives the call.
+//! Each instance has its own [`Guest`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

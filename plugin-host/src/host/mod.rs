@@ -2,9 +2,10 @@
 //!
 //! It can be used from any thread. A [`Call`] returns an [`Answer`], or a [`Failure`] that delays a merge but
 //! never loses data. Calls are synchronous and may take seconds of CPU, so run them on a bounded thread pool.
-//! Only [`Host::call_inline`] suits an event loop. No guest state outlives a call. Tracking failures
+//! Only [`Host::call_inline`] suits an event loop, and only there can an instance outlive a call. Tracking failures
 //! ([`crate::Breaker`]) and mapping keyspaces to plugins are up to the caller.
 
+mod inline;
 mod loading;
 mod precompile;
 mod trial;
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -31,16 +32,16 @@ use crate::journal::{Journal, LogEntry};
 use crate::laws::Settings;
 use crate::limits::{BUDGET_MAX, Limits, UNPACKING_BUDGET_MAX};
 use crate::load::{self, Compiled};
+use crate::log_rate::LogRate;
 use crate::plugin::{Description, Loaded, PluginHash, World};
 use crate::report::Report;
 use crate::sandbox::Guest;
 use crate::text::printable;
+pub use inline::INLINE_MEMORY_BYTES_MAX;
+use inline::Validator;
 use loading::Loading;
 pub(crate) use trial::Trial;
 pub use trial::{DryRun, Staged};
-
-/// The most memory of an inline call. Fuel does not pay for setting up and clearing it.
-pub const INLINE_MEMORY_BYTES_MAX: u64 = 512 << 10;
 
 /// Runs plugins. `Send` and `Sync`; share it in an `Arc`.
 pub struct Host {
@@ -52,8 +53,8 @@ pub struct Host {
     large_linker: Linker<Guest>,
     _watchdog: Watchdog,
     slots: Slots,
-    /// The one slot of all inline calls.
-    inline_slot: Slots,
+    /// The instances that inline calls keep, most recently used first. Its lock is the one slot of those calls.
+    validators: Mutex<Vec<Validator>>,
     /// The one slot of all law checks.
     trial_slot: Slots,
     /// The slots of all dry runs.
@@ -115,7 +116,7 @@ impl Host {
             large_linker: load::linker(&large)?,
             _watchdog: Watchdog::start([&engine, &large], limits.cpu_time)?,
             slots: Slots::new(limits.concurrent_calls),
-            inline_slot: Slots::new(1),
+            validators: Mutex::default(),
             trial_slot: Slots::new(1),
             dry_run_slots: Slots::new(engine::DRY_RUN_SLOTS),
             failed_inputs: FailedInputs::default(),
@@ -377,21 +378,6 @@ impl Host {
         }
     }
 
-    /// Like [`Host::call_briefly`], but never waits, discards log lines, and allows only [`INLINE_MEMORY_BYTES_MAX`]. A
-    /// failure says nothing about the plugin, so make the call again in full. Only a trusted module is sure to be quick.
-    pub fn call_inline(
-        &self,
-        plugin: &PluginHash,
-        call: &Call,
-        fuel: u64,
-    ) -> (Result<Answer, Failure>, Stats, Option<Report>) {
-        match (self.find(plugin), self.inline_slot.try_acquire()) {
-            (Some(plugin), Some(_slot)) => self.invoke(&plugin, call, Purpose::Inline(fuel)),
-            (None, _) => (Err(Failure::Missing), Stats::default(), None),
-            (_, None) => (Err(Failure::Timeout), Stats::default(), None),
-        }
-    }
-
     /// Has the plugin generate a valid value or state from `seed`. Returns `None` if it has no generator.
     pub fn generate(&self, plugin: &PluginHash, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
         self.with_plugin(plugin, |plugin| self.value_from(plugin, seed, Purpose::Other))
@@ -528,15 +514,9 @@ impl Host {
             Purpose::Inline(less) => (fuel.min(less), memory_bytes.min(INLINE_MEMORY_BYTES_MAX)),
             _ => (fuel, memory_bytes),
         };
-        let guest = Guest::new(*hash, memory_bytes, &self.limits, Arc::clone(&self.guest_bytes), log_rate);
-
-        let mut store = Store::new(compiled.pre.engine(), guest);
-        store.limiter(|guest| guest);
+        let mut store = self.new_store(hash, compiled, memory_bytes, log_rate);
         store.set_fuel(fuel).expect("fuel is switched on in the engine");
         engine::limit_time(&mut store, self.limits.cpu_time(budget), deadline);
-        // Limit what a guest can make the host allocate. A slightly oversized answer must still be readable,
-        // so that its size can be reported.
-        store.set_hostcall_fuel(self.limits.answer_bytes_max.saturating_mul(2).saturating_add(64 << 10));
 
         // A panic in the engine is a host failure. It fails this call without killing the worker thread.
         let outcome = catch_unwind(AssertUnwindSafe(|| match compiled.pre.instantiate(&mut store) {
@@ -559,6 +539,22 @@ impl Host {
             micros: started.elapsed().as_micros() as u64,
         };
         (outcome, stats)
+    }
+
+    fn new_store(
+        &self,
+        hash: &PluginHash,
+        compiled: &Compiled,
+        memory_bytes: u64,
+        log_rate: Option<Arc<LogRate>>,
+    ) -> Store<Guest> {
+        let guest = Guest::new(*hash, memory_bytes, &self.limits, Arc::clone(&self.guest_bytes), log_rate);
+        let mut store = Store::new(compiled.pre.engine(), guest);
+        store.limiter(|guest| guest);
+        // Limit what a guest can make the host allocate. A slightly oversized answer must still be readable,
+        // so that its size can be reported.
+        store.set_hostcall_fuel(self.limits.answer_bytes_max.saturating_mul(2).saturating_add(64 << 10));
+        store
     }
 
     fn within_limits(&self, answer: Answer) -> Result<Answer, Failure> {

@@ -36,8 +36,10 @@ struct State {
 impl Inline {
     /// Returns the outcome of a job, if it is short and succeeds.
     pub(super) fn run(&self, host: &Host, plugin: PluginHash, job: &Job) -> Option<Outcome> {
-        let (kind, mut state) = ((plugin, discriminant(&job.call)), self.0.lock());
-        if state.micros >= ITERATION_MICROS_MAX || job.bytes >= *state.limits.get(&kind)? {
+        let kind = (plugin, discriminant(&job.call));
+        let is_short =
+            |state: &State| state.micros < ITERATION_MICROS_MAX && state.limits.get(&kind) > Some(&job.bytes);
+        if !is_short(&self.0.lock()) {
             return None;
         }
         let mut has_failed = false;
@@ -47,6 +49,7 @@ impl Inline {
             result
         };
         let outcome = steps::run(host.world(&plugin), host.limits(), &job.call, job.conflict.as_ref(), step);
+        let mut state = self.0.lock();
         state.micros += outcome.stats.micros;
         if has_failed {
             state.limits.insert(kind, job.bytes);
@@ -97,8 +100,14 @@ mod tests {
 
         assert_eq!(run("{}"), None);
         on_worker(&text);
-        assert_eq!(run(&text), Some(Ok(Answer::Valid)));
-        assert!(matches!(run("{"), Some(Ok(Answer::Rejected { .. }))));
+        // One instance gives all these answers.
+        for _ in 0..500 {
+            inline.end_iteration();
+            assert!(matches!(run("{"), Some(Ok(Answer::Rejected { .. }))));
+            inline.end_iteration();
+            assert_eq!(run(&text), Some(Ok(Answer::Valid)));
+        }
+        inline.end_iteration();
 
         assert_eq!(run(&numbers), None, "it runs out of fuel");
         on_worker(&numbers);
@@ -110,6 +119,7 @@ mod tests {
         inline.end_iteration();
         assert_eq!(run("{}"), Some(Ok(Answer::Valid)));
 
+        inline.end_iteration();
         let (upload, job) = (PluginHash([1; 32]), validation("{}"));
         inline.observe(upload, &job, &inline.run(&host, plugin, &job).unwrap());
         assert!(inline.0.lock().limits.keys().all(|(module, _)| *module == plugin));

@@ -18,6 +18,7 @@ mod convert;
 pub(crate) mod dry_run;
 mod inline;
 mod lanes;
+mod loader;
 mod loads;
 pub(crate) mod patch;
 mod poison;
@@ -50,7 +51,6 @@ use poison::{Poison, Subject};
 use priority::Priorities;
 use slow_answers::SlowAnswers;
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Instant;
@@ -377,56 +377,6 @@ impl Shared {
         self.slow_answers.lock().forget(keyspace);
         self.lanes.forget_pace(keyspace);
         self.metrics.plugin_calls_by_module.forget(keyspace);
-    }
-
-    /// Runs a load on a thread of its own, and reports its end to the scheduler.
-    fn start_load(self: &Arc<Self>, load: Load, scheduler: &mpsc::Sender<Message>) {
-        let not_started = Message::Ended { load: load.clone(), must_retry: true };
-        let (shared, ends) = (Arc::clone(self), scheduler.clone());
-        let started = std::thread::Builder::new().name("plugin-compile".into()).spawn(move || {
-            // A panic must not block the queue.
-            let is_settled = catch_unwind(AssertUnwindSafe(|| shared.load(&load))).unwrap_or(false);
-            // After a failure, the calls fail too, so none waits for more than one attempt.
-            shared.lanes.release(load.hash);
-            let _ = ends.send(Message::Ended { load, must_retry: !is_settled });
-        });
-        if started.is_err() {
-            self.metrics.plugin_host_failures.add(1);
-            let _ = scheduler.send(not_started);
-        }
-    }
-
-    /// Performs a load. Returns `false` if it failed transiently and must be retried.
-    fn load(&self, load: &Load) -> bool {
-        let plugin = convert::hash(load.hash);
-        self.metrics.plugin_loads.add(1);
-        self.claims.add(plugin);
-        let result = match self.host.load_with(&load.module, self.priorities.apply(load)) {
-            Err(error) if error.is_transient() => {
-                self.metrics.plugin_host_failures.add(1);
-                tracing::warn!(%plugin, %error, "plugin_load_put_off");
-                return false;
-            }
-            Ok(loaded) if loaded.hash != plugin => Err("the module does not match its hash".to_owned()),
-            Ok(loaded) => Ok(convert::facts(loaded)),
-            Err(error) => Err(error.to_string()),
-        };
-        if let (Err(error), Some(built_in)) = (&result, find_built_in(load.hash)) {
-            tracing::error!(plugin = built_in.name, %error, "built_in_refused");
-        }
-        self.driver.send(Input::PluginLoaded { hash: load.hash, result });
-        true
-    }
-
-    /// Unloads all uploaded modules except these.
-    fn keep(&self, hashes: &BTreeSet<PluginHash>) {
-        self.priorities.keep(hashes);
-        self.breakers.lock().retain(|(_, hash), _| hashes.contains(hash) || find_built_in(*hash).is_some());
-        let built_in = host::embedded().map(|known| PluginHash(known.hash.0));
-        let kept: BTreeSet<_> =
-            hashes.iter().copied().chain(built_in).map(|hash| format!("{hash:?}")).collect();
-        self.metrics.plugin_calls_by_module.keep(|module| kept.contains(module));
-        self.claims.set(hashes.iter().map(|hash| convert::hash(*hash)).collect(), &self.host);
     }
 
     /// Records the outcome of a key's call, and returns whether to report it to the breaker. Repeated
