@@ -1,4 +1,4 @@
-//! The [`Host`], which holds compiled plugins and runs each call in a fresh instance.
+//! The [`Host`], which holds compiled plugins and runs their calls in fresh instances.
 //!
 //! It can be used from any thread. A [`Call`] returns an [`Answer`], or a [`Failure`] that delays a merge but
 //! never loses data. Calls are synchronous and may take seconds of CPU, so run them on a bounded thread pool.

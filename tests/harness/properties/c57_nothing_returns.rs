@@ -239,6 +239,11 @@ fn check_overwritten(history: &History, key: KeyIndex, shown: &Document, known: 
         {
             continue;
         }
+        // A put removes only what its client has seen, so another write has replaced `old`, and is checked for that.
+        let own = &ledger.edits[&edit];
+        if own.removes && write.op.is_some_and(|op| ledger.needed.contains_key(&op)) && !own.base.has(*old) {
+            continue;
+        }
         // The edit that has replaced `old` may still be on its way, while an editor has brought this one.
         let is_missing = |id: &EditId| ledger.unreceived.contains(id) && !shown.has(*id);
         let mut missing = write.document.tally.keys().filter(|id| is_missing(id));

@@ -275,6 +275,19 @@ fn resend_overwrites_no_edit_that_builds_on_its_first_attempt() {
 }
 
 #[test]
+fn old_puts_stay_writable_while_an_edit_is_missing() {
+    let scene = &mut Scene::new(&merge_at_write());
+    let old = scene.split_at("id=1");
+    let mut ada = old.clone();
+    scene.save(0, &mut ada, "tea=1");
+    scene.save(1, &mut ada, "tea=2");
+    for number in 0..70 {
+        scene.save(1, &mut old.clone(), &format!("f{number}=1"));
+    }
+    assert_eq!(scene.heal().split(' ').count(), 72);
+}
+
+#[test]
 fn later_blind_put_wins() {
     check(merge_at_write(), "id=1 x=2 y=2", |scene, [a, b, _]| {
         scene.split_at("id=1");

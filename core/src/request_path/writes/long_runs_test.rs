@@ -198,7 +198,20 @@ fn joined_write_waits_for_a_crossed_retry() {
 }
 
 #[test]
-fn crossed_retries_are_reported_and_replayed_edit_by_edit() {
+fn edits_after_an_abandoned_removal_do_not_cancel_out() {
+    check(merge_at_write(), "id=1", |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let removal = scene.patch("tea=");
+        scene.update(a, "tea=1");
+        scene.send(a, &removal);
+        scene.update(a, "tea=2");
+        scene.update(a, "tea=");
+        scene.retry(b, &removal);
+    });
+}
+
+#[test]
+fn crossed_retries_are_reported() {
     for [a, b, c] in ORDERS {
         let scene = &mut Scene::new(&merge_at_write());
         scene.split_at("id=1");

@@ -345,11 +345,18 @@ impl EditLog {
         needed.minus(&self.contained()).minus(&self.deleted).minus(&seen)
     }
 
+    /// Returns which of the `known` writes precede every edit that builds on one of the `awaited`.
+    pub(crate) fn before_awaiting(&self, awaited: &DotSet, known: &DotSet) -> DotSet {
+        let runs = self.runs.iter().filter(|run| !run.seen.intersection(awaited).is_empty());
+        runs.fold(known.clone(), |earlier, run| earlier.intersection(&run.seen))
+    }
+
     /// Returns writes that cannot follow these `edits`, because an edit builds on them that came here before one of those.
     pub(crate) fn needed_earlier_than(&self, edits: &DotSet) -> DotSet {
         let edits = edits.intersection(&self.contained());
         let runs = self.runs.iter().filter(|run| !run.kind.is_complete() && !edits.within(&run.seen));
-        DotSet::union(runs.map(|run| &run.seen))
+        let checkpoint = self.checkpoint.iter().filter(|it| !edits.within(&it.dots.minus(&it.tips)));
+        DotSet::union(runs.map(|run| &run.seen).chain(checkpoint.map(|it| &it.awaited)))
     }
 
     /// Returns writes that were made before this time, because edits from before it build on them.

@@ -5,7 +5,8 @@
 //! of two concurrent ones wins.
 //!
 //! Of several attempts of one edit, the last counts, because its client was told its result. It also takes the place
-//! of the *abandoned* ones: it follows what they had seen, and what has seen one of them follows it.
+//! of the *abandoned* ones: it follows what they had seen, and what has seen one of them follows it. If that is
+//! circular, an abandoned attempt counts instead.
 
 use super::values::Value;
 use super::{Attempt, EditLog, Point, Run, RunKind};
@@ -50,7 +51,7 @@ pub(super) struct Order<'a> {
     pub(super) steps: Vec<Placed<'a>>,
     /// The writes whose place is a guess.
     pub(super) doubts: Vec<Dot>,
-    /// The attempts that were left out.
+    /// The attempts that do not count in their own place, in dot order.
     pub(super) abandoned: Vec<Dot>,
 }
 
@@ -66,6 +67,15 @@ impl Step<'_> {
     /// Returns whether this step follows the first edit of `other`.
     fn has_seen(&self, other: &Step) -> bool {
         self.run.last_seen(self.from.counter, other.run.first.actor) > other.from.counter
+    }
+
+    /// Returns whether this step follows one of these writes.
+    pub(super) fn has_seen_any(&self, dots: &[Dot]) -> bool {
+        dots.iter().any(|dot| self.run.last_seen(self.from.counter, dot.actor) >= dot.counter)
+    }
+
+    fn is_one_edit(&self) -> bool {
+        self.attempts.len() == 1 && !self.to.has_unlisted
     }
 
     /// Steps of one lane keep the order of their dots.
@@ -138,18 +148,23 @@ impl EditLog {
             if attempts.iter().any(|attempt| self.deleted.contains(attempt.dot)) {
                 deleted.insert(attempts[0].id);
             }
-            // A client may have carried one attempt to the coordinator of another, which then comes too late.
-            let is_too_late = |own: &Attempt| {
+            let merit = |own: &&Attempt| {
                 let Some(step) = steps.get(steps.partition_point(|step| step.dot() < own.dot)) else {
-                    return false;
+                    return (true, own.rank, false, own.dot);
                 };
-                let has_other = |run: &Run| attempts.iter().any(|it| it != own && run.seen.contains(it.dot));
-                sent.iter().any(|run| {
-                    step.run.last_seen(step.from.counter, run.first.actor) >= run.first.counter
-                        && has_other(run)
-                })
+                // An attempt comes too late if its coordinator had another, or a client had carried one there.
+                let others = Vec::from_iter(attempts.iter().filter(|it| it != own).map(|it| it.dot));
+                let has_carried = |run: &&Run| {
+                    step.has_seen_any(&[run.first]) && others.iter().any(|dot| run.seen.contains(*dot))
+                };
+                let is_too_late = others
+                    .iter()
+                    .any(|dot| step.run.seen.contains(*dot) || step.run.span(own.dot.counter).contains(*dot))
+                    || sent.iter().any(has_carried);
+                // Leaving out an unmerged attempt takes nothing from under later edits.
+                (!is_too_late, own.rank, step.run.kind.is_complete(), own.dot)
             };
-            let last = attempts.iter().max_by_key(|it| (!is_too_late(it), it.rank, it.dot)).map(|it| it.dot);
+            let last = attempts.iter().max_by_key(merit).map(|it| it.dot);
             let is_covered = attempts.iter().any(|attempt| self.covers(attempt.dot));
             winners.entry(attempts[0].id).or_insert(last.filter(|_| !is_covered));
         }
@@ -181,7 +196,9 @@ impl EditLog {
             doubts.extend((!is_in_place).then(|| step.dot()));
         }
         assert_eq!(steps.len(), counted.len(), "every step that counts is replayed once");
-        Order { steps, doubts, abandoned: skipped.iter().map(Step::dot).collect() }
+        let mut abandoned = Vec::from_iter(skipped.iter().map(Step::dot).chain(sorter.displaced));
+        abandoned.sort_unstable();
+        Order { steps, doubts, abandoned }
     }
 }
 
@@ -191,8 +208,11 @@ struct Sorter<'a, 's> {
     is_done: Vec<bool>,
     /// For each lane, the indexes of its remaining steps. The next is last.
     lanes: Vec<Vec<usize>>,
-    /// For each actor, the counters of its abandoned attempts, and the steps that count instead. The first is last.
-    abandoned: BTreeMap<ActorId, Vec<(u64, usize)>>,
+    /// For each actor, the counters and steps of its abandoned attempts, and the steps that count instead. The first is
+    /// last.
+    abandoned: BTreeMap<ActorId, Vec<(u64, Step<'a>, usize)>>,
+    /// The steps in whose place an abandoned attempt has counted.
+    displaced: Vec<Dot>,
     /// For each step, the skipped ones whose place it takes.
     replaced: BTreeMap<usize, Vec<Step<'a>>>,
 }
@@ -210,16 +230,19 @@ impl<'a, 's> Sorter<'a, 's> {
         for step in skipped {
             for Attempt { dot, id, .. } in step.attempts {
                 let Some(winner) = by_id.get(id).copied() else { continue };
-                abandoned.entry(dot.actor).or_default().push((dot.counter, winner));
+                abandoned.entry(dot.actor).or_default().push((dot.counter, *step, winner));
                 replaced.entry(winner).or_default().push(*step);
             }
         }
-        abandoned.values_mut().for_each(|attempts| attempts.sort_unstable_by(|one, other| other.cmp(one)));
+        abandoned
+            .values_mut()
+            .for_each(|attempts| attempts.sort_unstable_by_key(|it| std::cmp::Reverse(it.0)));
         Sorter {
             steps,
             is_done: vec![false; steps.len()],
             lanes: lanes.into_values().collect(),
             abandoned,
+            displaced: Vec::new(),
             replaced,
         }
     }
@@ -233,35 +256,46 @@ impl<'a, 's> Sorter<'a, 's> {
         self.heads().any(|other| other != index && viewer.has_seen(&self.steps[other]))
     }
 
-    /// Returns whether an abandoned attempt, of this step or of one that it has seen, makes it wait.
-    fn waits_for_attempt(&self, index: usize) -> bool {
+    /// Returns the first abandoned attempt that a step has seen and whose edit has not come yet, with the step that counts.
+    fn awaited_attempt(&self, index: usize) -> Option<(Step<'a>, usize)> {
         let step = &self.steps[index];
-        let follows_attempt = self.abandoned.iter().any(|(actor, attempts)| {
+        self.abandoned.iter().find_map(|(actor, attempts)| {
             let last_seen = step.run.last_seen(step.from.counter, *actor);
-            let mut seen = attempts.iter().rev().take_while(|(counter, _)| *counter <= last_seen);
-            seen.any(|(_, winner)| *winner != index && !self.is_done[*winner])
-        });
-        follows_attempt || self.replaced.get(&index).into_iter().flatten().any(|it| self.waits(index, it))
+            let mut seen = attempts.iter().rev().take_while(|(counter, ..)| *counter <= last_seen);
+            let (_, attempt, winner) =
+                seen.find(|(.., winner)| *winner != index && !self.is_done[*winner])?;
+            Some((*attempt, *winner))
+        })
     }
 
     /// Returns the next step, and false if it comes too early. That happens if two retries have crossed, so that each
-    /// has seen the other's abandoned attempt.
+    /// has seen the other's abandoned attempt. An edit then still comes before all that has seen any of its attempts.
     fn next(&mut self) -> Option<(Step<'a>, bool)> {
         let urgency = |index: &usize| {
-            let (step, waits) = (&self.steps[*index], self.waits(*index, &self.steps[*index]));
-            (waits, waits || self.waits_for_attempt(*index), step.priority())
+            let waits = self.waits(*index, &self.steps[*index]);
+            let awaits_attempt = waits || self.awaited_attempt(*index).is_some();
+            let mut replaced = self.replaced.get(index).into_iter().flatten();
+            let is_early = awaits_attempt || replaced.any(|it| self.waits(*index, it));
+            (waits, awaits_attempt, is_early, self.steps[*index].priority())
         };
-        let index = self.heads().min_by_key(urgency)?;
-        let (_, is_early, _) = urgency(&index);
+        let mut index = self.heads().min_by_key(urgency)?;
+        let (mut step, is_early) = (self.steps[index], urgency(&index).2);
+        if let Some((attempt, winner)) = self.awaited_attempt(index)
+            && attempt.is_one_edit()
+            && self.steps[winner].is_one_edit()
+        {
+            (step, index) = (attempt, winner);
+            self.displaced.push(self.steps[winner].dot());
+        }
         self.is_done[index] = true;
         self.lanes.retain_mut(|lane| {
-            lane.pop_if(|head| *head == index);
+            while lane.pop_if(|head| self.is_done[*head]).is_some() {}
             !lane.is_empty()
         });
         for attempts in self.abandoned.values_mut() {
-            while attempts.pop_if(|(_, winner)| self.is_done[*winner]).is_some() {}
+            while attempts.pop_if(|(.., winner)| self.is_done[*winner]).is_some() {}
         }
-        Some((self.steps[index], !is_early))
+        Some((step, !is_early))
     }
 }
 

@@ -3,7 +3,7 @@
 //! A replay starts from the last value that the log has for some first steps of the order. Complete steps that continue
 //! each other are one merge, so the join after an ordinary network partition is a single plugin call.
 
-use super::order::{Order, Placed};
+use super::order::{Order, Placed, Step};
 use super::union::Part;
 use super::values::{Value, Values};
 use super::{Before, Checkpoint, EditLog, RunKind};
@@ -52,7 +52,7 @@ struct Plan {
 /// Which steps are one merge if they continue each other.
 #[derive(Clone, Copy, PartialEq)]
 enum Combined {
-    /// Those of complete runs. An edit that was logged as sent may have overruled what it had not seen, so the next one
+    /// Those of complete runs that have seen no abandoned attempt. An edit that was logged as sent may have overruled what it had not seen, so the next one
     /// must find its value in place.
     Complete,
     All,
@@ -114,9 +114,12 @@ impl EditLog {
     /// Plans the replay of the first `count` steps. The key has `known` writes.
     fn plan(&self, order: &Order, count: usize, known: &DotSet, combined: Combined) -> Plan {
         let skipped = order.known(count);
-        let is_guess = self.is_guess(order, skipped..count, known);
-        // In a wrong order, a value that the log has replaced may be there again. Edits that cancel out would leave it.
-        let combines = |kind: RunKind| combined == Combined::All || (kind.is_complete() && !is_guess);
+        let first_abandoned = order.abandoned.chunk_by(|one, next| one.actor == next.actor);
+        let first_abandoned = Vec::from_iter(first_abandoned.map(|dots| dots[0]));
+        // Without an abandoned attempt, a value that it has replaced is there again. Edits that cancel out would leave it.
+        let combines = |step: &Step| {
+            combined == Combined::All || (step.run.kind.is_complete() && !step.has_seen_any(&first_abandoned))
+        };
         let mut start = match (&order.steps[..skipped], &self.checkpoint) {
             ([.., Placed { step, result: Some(value), .. }], _) => Some((step.dot(), *value)),
             (_, Some(Checkpoint { tips, value, .. })) => tips.last_dot().map(|dot| (dot, *value)),
@@ -126,13 +129,13 @@ impl EditLog {
         for Placed { step, .. } in &order.steps[skipped..count] {
             let (dot, before, after) = (step.dot(), step.from.value, step.to.value);
             match merges.last_mut() {
-                Some(last) if last.2 == before && combines(step.run.kind) => (last.0, last.2) = (dot, after),
+                Some(last) if last.2 == before && combines(step) => (last.0, last.2) = (dot, after),
                 // The first edit that is left supplies the whole document, even if its base was deleted.
                 None if start.is_none_or(|(_, value)| value == before) => start = Some((dot, after)),
                 _ => merges.push((dot, before, after)),
             }
         }
-        Plan { start, merges, is_guess }
+        Plan { start, merges, is_guess: self.is_guess(order, skipped..count, known) }
     }
 
     /// Returns whether a replay of these steps, onto the result of the earlier ones, may be wrong.

@@ -8,6 +8,9 @@ use crate::model::version::edit_log::EditLog;
 use crate::model::version::{Context, DotSet, KeyState, Lineage, Shown, Siblings};
 use crate::request_path::attempt::find_edit;
 
+/// A put that may be a resend is merged all the same once its key has this many versions, so that the key stays writable.
+const UNMERGED_MAX: usize = 8;
+
 impl Document {
     /// Starts the merge of a put, if it needs one.
     pub(super) fn admit(
@@ -17,7 +20,7 @@ impl Document {
         has_read: bool,
     ) -> Result<Step, Problem> {
         let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
-        cx.write.cover_deleted_attempts(state);
+        cx.write.cover_seen_attempts(state);
         let known = siblings.seen_or_inherited();
         let edits = cx.write.context.as_ref().map(Context::edits).unwrap_or_default();
         let has_log = cx.write.has_edit_log(cx.cluster_view, siblings);
@@ -60,7 +63,8 @@ impl Document {
             return Ok(Step::AwaitTurn(step_deadline(cx)));
         }
         cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
-        let may_be_awaited = may_be_awaited(cx, siblings, has_log.then_some(&log), &edits);
+        let awaited = awaited_attempts(cx, siblings, has_log.then_some(&log), &edits);
+        let may_be_awaited = !awaited.is_empty();
         // If no node has the client's writes, they were deleted and collected. A patch's tests then fail instead of waiting.
         let is_current = !may_be_awaited && (!is_behind || (self.has_searched && siblings.is_empty()));
         let standing = Standing {
@@ -97,30 +101,31 @@ impl Document {
             // The patch would be concurrent with an earlier write of its own client, and could lose to it.
             return Err(Problem::Stale { missing: Vec::new() });
         }
+        let follows_only = may_be_awaited.then(|| log.before_awaiting(&awaited, &known));
         cx.write.inputs = Some(Box::new(siblings.clone()));
-        cx.write.logged = Some(Box::new(Logged { may_be_awaited, ..Logged::default() }));
+        cx.write.logged = Some(Box::new(Logged { follows_only, ..Logged::default() }));
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())
     }
 }
 
-/// Returns whether an earlier attempt of a put may be among the missing writes. Another client may have built on that
-/// attempt, and brought its own edit here, which the put must then not overwrite.
-fn may_be_awaited(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>, edits: &DotSet) -> bool {
+/// Returns the missing writes that may be an earlier attempt of a put. Another client may have built on that attempt, and
+/// brought its own edit here, which the put must then not overwrite.
+fn awaited_attempts(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>, edits: &DotSet) -> DotSet {
     let write = &*cx.write;
-    let may_be_resend = log.is_some() && write.checked.is_none() && !write.has_edit_id_of_request();
+    let has_room = siblings.len() < UNMERGED_MAX.min(write.target.entry.settings.siblings_max as usize);
+    let may_be_resend =
+        has_room && log.is_some() && write.checked.is_none() && !write.has_edit_id_of_request();
     if !(write.is_retry() || may_be_resend) || write.is_connected(cx.ctx, cx.cluster_view) {
-        return false;
+        return DotSet::new();
     }
-    let mut awaited =
-        log.map_or_else(|| siblings.awaited(), |log| log.awaited().minus(&siblings.seen_or_inherited()));
-    if let Some(log) = log.filter(|_| !awaited.is_empty()) {
-        if let Some(earliest) = write.earliest_attempt(cx.ctx, cx.cluster_view) {
-            awaited = awaited.minus(&log.needed_before(earliest));
-        } else if !write.is_retry() {
-            awaited = awaited.minus(&log.needed_earlier_than(edits));
-        }
-    }
-    if write.is_rerun() && write.checked.is_none() { !awaited.is_empty() } else { !awaited.within(edits) }
+    let known = siblings.seen_or_inherited();
+    let awaited = match (log, write.earliest_attempt(cx.ctx, cx.cluster_view)) {
+        (None, _) => siblings.awaited(),
+        (Some(log), Some(earliest)) => log.awaited().minus(&known).minus(&log.needed_before(earliest)),
+        (Some(log), None) if write.is_retry() => log.awaited().minus(&known),
+        (Some(log), None) => log.awaited().minus(&known).minus(&log.needed_earlier_than(edits)),
+    };
+    if write.is_rerun() { awaited } else { awaited.minus(edits) }
 }
 
 /// Returns the read that fetches what this node lacks, if the put needs one.

@@ -26,8 +26,9 @@ pub(in crate::request_path::writes) struct Logged {
     pub(super) as_sent: Option<(Before, Bytes)>,
     /// The result of the first edits of its inputs.
     pub(super) snapshot: Option<(DotSet, Bytes)>,
-    /// Whether it stays unmerged, because its first attempt may be among the writes that other edits wait for.
-    pub(super) may_be_awaited: bool,
+    /// Set if it stays unmerged, because its first attempt may be among the writes that other edits wait for. It then
+    /// follows only these writes, and those that its client has seen.
+    pub(super) follows_only: Option<DotSet>,
 }
 
 /// The log of a new version, and how that version is stored.
@@ -212,8 +213,9 @@ impl Write {
                     seen.join(&edits);
                     log.append(edit(RunKind::AsSent, seen, Before::Lost, value.clone()));
                     log.restart(&source.seen, DotSet::only(dot), Some(attempt.id), stamp, value.clone());
-                } else if logged.is_some_and(|it| it.may_be_awaited) {
-                    log.append(edit(RunKind::Retry, edits, base, value.clone()));
+                } else if let Some(earlier) = logged.and_then(|it| it.follows_only.as_ref()) {
+                    let seen = DotSet::union([earlier, &edits].into_iter());
+                    log.append(edit(RunKind::Retry, seen, base, value.clone()));
                 } else {
                     log.append(edit(RunKind::AsSent, with_edits(), base, value.clone()));
                 }
