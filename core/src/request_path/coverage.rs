@@ -58,5 +58,6 @@ impl SessionWrites {
 /// Adds to `required` what a reader with `context` must see.
 pub(crate) fn require(required: &mut Context, context: &Context) {
     required.seen.join(&context.required());
+    context.shown_early().into_iter().for_each(|writes| required.seen.join(writes));
     required.stamp = required.stamp.max(context.stamp);
 }

@@ -173,6 +173,12 @@ impl Context {
         required
     }
 
+    /// Returns the missing writes whose edits a document's siblings may have shown. Any other lineage has a seen dot.
+    pub(crate) fn shown_early(&self) -> Option<&DotSet> {
+        let parent = self.parent.as_ref().filter(|it| self.merges_at_write && it.shown == Shown::Unknown)?;
+        Some(&parent.lineage.dots).filter(|dots| dots.intersection(&self.seen).is_empty())
+    }
+
     /// Returns the writes whose edits the client's value has.
     pub(crate) fn edits(&self) -> DotSet {
         self.required().without(&[FIRST_ATTEMPTS])

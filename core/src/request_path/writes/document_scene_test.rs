@@ -231,6 +231,12 @@ impl Scene {
         self.attempt(node, operation, Some(50));
     }
 
+    /// Checks that a node refuses a request, because it lacks writes that the client has seen.
+    pub(super) fn refuse_as_stale(&mut self, node: usize, operation: &Operation) {
+        let outcome = self.cluster.request(node, Level::One, operation.clone());
+        assert!(matches!(outcome, Outcome::Failed(Problem::Stale { .. })), "{outcome:?}");
+    }
+
     /// Saves a change without reading first.
     pub(super) fn save(&mut self, node: usize, editor: &mut Editor, change: &str) {
         let put = self.edit(editor, change);

@@ -242,8 +242,7 @@ fn base_alone_follows_the_writes_that_its_coordinator_has_missed() {
         let checked = scene.put("id=1 tea=1", Basis::Unchanged(context), None, None);
         scene.send(b, &checked);
         let removal = scene.put("id=1", Basis::Unsaid, Some("id=1 tea=1".into()), None);
-        let refused = scene.cluster.request(a, Level::One, removal.clone());
-        assert!(matches!(refused, Outcome::Failed(Problem::Stale { .. })), "{refused:?}");
+        scene.refuse_as_stale(a, &removal);
         scene.set_links(true);
         scene.send(a, &removal);
     });

@@ -208,6 +208,8 @@ fn retried_resolution_keeps_both_siblings() {
         let (basis, base) = (Basis::Context(siblings.context), Some("cy=1 dan=1 id=1".into()));
         let resolution = scene.put("ada=1 cy=1 dan=1 id=1", basis, base, None);
         scene.send(a, &resolution);
+        scene.refuse_as_stale(b, &resolution);
+        scene.deliver(c, b);
         scene.retry(b, &resolution);
     });
 }
@@ -245,9 +247,12 @@ fn resolution_of_a_carried_edit_stays_a_sibling() {
     scene.send(1, &blind);
     let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
     let Outcome::Got(siblings) = scene.cluster.request(1, Level::One, get) else { panic!() };
+    let in_session = Operation::Get { want: Want::Resolved, at_least: vec![siblings.context.clone()] };
+    scene.refuse_as_stale(1, &in_session);
     // It removes the tea, which a replay of Ada's first save would bring back.
     let resolution = scene.put("ada=1 ben=1", Basis::Context(siblings.context), None, None);
-    scene.send(2, &resolution);
+    scene.refuse_as_stale(2, &resolution);
+    scene.send(1, &resolution);
     assert_eq!(scene.heal(), "tea=1 | ada=1 ben=1");
 }
 

@@ -50,7 +50,7 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
             Err(Problem::Stale { missing: Vec::new() })
         }
         Input::Loaded(state) => {
-            cx.write.cover_seen_attempts(state);
+            cx.write.cover_deleted_attempts(state);
             Ok(cx.write.find_in_log(state, cx.wall())?.map_or(Step::Commit, Step::Resend))
         }
         Input::Repeated(_, issued) => Ok(Step::Resend(issued)),
@@ -59,13 +59,11 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
 }
 
 impl Write {
-    /// Lets a write that replaces what its client has seen also replace the versions that only have other attempts of those
-    /// edits. That is a delete, a put that follows one, or a resolution of siblings.
-    pub(super) fn cover_seen_attempts(&mut self, state: &KeyState) {
+    /// Lets a delete, or a put that follows one, also replace the versions that only have other attempts of deleted edits.
+    pub(super) fn cover_deleted_attempts(&mut self, state: &KeyState) {
         let is_delete = matches!(self.change, Change::Delete { receipt: None });
         if let (KeyState::Causal(siblings), Some(context)) = (state, &mut self.context)
-            && (is_delete
-                || context.parent.as_ref().is_some_and(|parent| !matches!(parent.shown, Shown::Value(_))))
+            && (is_delete || context.parent.as_ref().is_some_and(|parent| parent.shown == Shown::Nothing))
         {
             context.seen.join(&siblings.seen_as_attempts(context));
         }

@@ -20,7 +20,7 @@ impl Document {
         has_read: bool,
     ) -> Result<Step, Problem> {
         let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
-        cx.write.cover_seen_attempts(state);
+        cx.write.cover_deleted_attempts(state);
         let known = siblings.seen_or_inherited();
         let edits = cx.write.context.as_ref().map(Context::edits).unwrap_or_default();
         let has_log = cx.write.has_edit_log(cx.cluster_view, siblings);
@@ -95,6 +95,12 @@ impl Document {
         }
         if cx.write.has_only_base() && !self.has_read_quorum {
             // The base may have a checked write that this node lacks, and that a replay would apply after the put.
+            return Err(Problem::Stale { missing: Vec::new() });
+        }
+        let is_resolution =
+            !cx.write.is_patch() && cx.write.parent().is_some_and(|it| it.shown == Shown::Unknown);
+        if is_resolution && has_log && is_behind && !self.has_searched {
+            // Its value would have edits whose ids this node lacks, so their other attempts would count again.
             return Err(Problem::Stale { missing: Vec::new() });
         }
         if self.awaited_session.as_ref().is_some_and(|session| !session.is_within(state)) {
