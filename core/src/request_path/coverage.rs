@@ -15,7 +15,7 @@ pub(crate) struct Coverage {
 }
 
 /// The writes that a session remembers of one key.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SessionWrites {
     pub(crate) context: Context,
     /// Whether a token has a signing key that this node lacks, so that its writes are not in `context`.
@@ -29,13 +29,24 @@ impl SessionWrites {
         let mut writes = Box::new(SessionWrites { context, has_unknown: false, primary_copies });
         for token in &session.contexts {
             match cluster_view.verify_context_token(target, token) {
-                Ok(context) => require(&mut writes.context, &context),
+                Ok(context) => {
+                    require(&mut writes.context, &context);
+                    writes.add_shown_early(&context);
+                }
                 Err(Problem::UnknownSeal) => writes.has_unknown = true,
                 // The keyspace has been truncated, restored or created again.
                 Err(_) => {}
             }
         }
         writes
+    }
+
+    /// Adds the writes whose edits a reader may have seen before they arrived. Any node may have them, or none.
+    pub(crate) fn add_shown_early(&mut self, context: &Context) {
+        if let Some(writes) = context.shown_early() {
+            self.context.seen.join(writes);
+            self.primary_copies = 0;
+        }
     }
 
     pub(crate) fn is_within(&self, state: &KeyState) -> bool {
@@ -58,6 +69,5 @@ impl SessionWrites {
 /// Adds to `required` what a reader with `context` must see.
 pub(crate) fn require(required: &mut Context, context: &Context) {
     required.seen.join(&context.required());
-    context.shown_early().into_iter().for_each(|writes| required.seen.join(writes));
     required.stamp = required.stamp.max(context.stamp);
 }

@@ -176,7 +176,7 @@ impl Context {
     /// Returns the missing writes whose edits a document's siblings may have shown. Any other lineage has a seen dot.
     pub(crate) fn shown_early(&self) -> Option<&DotSet> {
         let parent = self.parent.as_ref().filter(|it| self.merges_at_write && it.shown == Shown::Unknown)?;
-        Some(&parent.lineage.dots).filter(|dots| dots.intersection(&self.seen).is_empty())
+        Some(&parent.lineage.dots).filter(|dots| !dots.is_empty() && dots.intersection(&self.seen).is_empty())
     }
 
     /// Returns the writes whose edits the client's value has.

@@ -317,10 +317,14 @@ impl Coordinator {
             }
         };
         let mut at_least = Context::default();
+        let mut session = request.session.map(|session| SessionWrites::of(cluster_view, target, &session));
         for token in tokens.iter().filter(|_| !mutant!(ctx, SessionIgnored)) {
-            coverage::require(&mut at_least, &cluster_view.verify_context_token(target, token)?);
+            let context = cluster_view.verify_context_token(target, token)?;
+            coverage::require(&mut at_least, &context);
+            if context.shown_early().is_some() {
+                session.get_or_insert_default().add_shown_early(&context);
+            }
         }
-        let session = request.session.map(|session| SessionWrites::of(cluster_view, target, &session));
         if matches!(goal, Goal::Query { .. }) && flow != FlowKind::Lattice {
             let reason = "queries need a lattice keyspace with a replicated type".to_owned();
             return Err(Problem::InvalidArgument { field: "path", reason });

@@ -211,6 +211,19 @@ fn edits_after_an_abandoned_removal_do_not_cancel_out() {
 }
 
 #[test]
+fn crossed_retries_keep_the_removal_that_has_found_something() {
+    check(merge_at_write(), "id=1 milk=1", |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        let [removal, milk] = ["tea=", "milk=1"].map(|change| scene.patch(change));
+        scene.send(a, &removal);
+        scene.send(b, &milk);
+        scene.retry(a, &milk);
+        scene.update(b, "tea=1");
+        scene.retry(b, &removal);
+    });
+}
+
+#[test]
 fn crossed_retries_are_reported() {
     for [a, b, c] in ORDERS {
         let scene = &mut Scene::new(&merge_at_write());

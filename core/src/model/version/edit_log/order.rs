@@ -273,10 +273,13 @@ impl<'a, 's> Sorter<'a, 's> {
     fn next(&mut self) -> Option<(Step<'a>, bool)> {
         let urgency = |index: &usize| {
             let waits = self.waits(*index, &self.steps[*index]);
-            let awaits_attempt = waits || self.awaited_attempt(*index).is_some();
+            let winner = self.awaited_attempt(*index).map(|(_, winner)| winner);
+            let awaits_attempt = waits || winner.is_some();
+            // An edit that could come next in its own lane loses nothing by moving.
+            let moves_far = winner.is_some_and(|winner| self.heads().all(|head| head != winner));
             let mut replaced = self.replaced.get(index).into_iter().flatten();
             let is_early = awaits_attempt || replaced.any(|it| self.waits(*index, it));
-            (waits, awaits_attempt, is_early, self.steps[*index].priority())
+            (waits, awaits_attempt, is_early, moves_far, self.steps[*index].priority())
         };
         let mut index = self.heads().min_by_key(urgency)?;
         let (mut step, is_early) = (self.steps[index], urgency(&index).2);

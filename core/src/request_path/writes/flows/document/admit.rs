@@ -54,6 +54,7 @@ impl Document {
             // Without a read quorum, any node that can be reached may still have the writes.
             return Ok(Step::Read(Read::best_effort(cx.ctx, cx.write, 1)));
         }
+        self.check_can_be_logged(cx, state, if has_log { edits.minus(&known) } else { DotSet::new() })?;
         let wall = cx.wall();
         let mut log = siblings.edit_log(wall);
         cx.write.identify_creation(&log, state.is_live(wall));
@@ -84,23 +85,13 @@ impl Document {
             let options = cx.write.merge_options();
             if options.refuse_overlap && options.update.is_none() {
                 // Another client made the same change. A retry would have been recognized by its request id.
-                return Err(work.changed(cx.cluster_view, cx.write));
+                return Err(cx.write.changed(cx.cluster_view, state, wall));
             }
             return Ok(Step::Resend(issued));
         }
         cx.write.check_is_new(cx.ctx, cx.cluster_view, state)?;
         if is_rerun && !is_current {
             // If a missing write is an earlier attempt, this value has the edit twice, and no join could undo that.
-            return Err(Problem::Stale { missing: Vec::new() });
-        }
-        if cx.write.has_only_base() && !self.has_read_quorum {
-            // The base may have a checked write that this node lacks, and that a replay would apply after the put.
-            return Err(Problem::Stale { missing: Vec::new() });
-        }
-        let is_resolution =
-            !cx.write.is_patch() && cx.write.parent().is_some_and(|it| it.shown == Shown::Unknown);
-        if is_resolution && has_log && is_behind && !self.has_searched {
-            // Its value would have edits whose ids this node lacks, so their other attempts would count again.
             return Err(Problem::Stale { missing: Vec::new() });
         }
         if self.awaited_session.as_ref().is_some_and(|session| !session.is_within(state)) {
@@ -111,6 +102,33 @@ impl Document {
         cx.write.inputs = Some(Box::new(siblings.clone()));
         cx.write.logged = Some(Box::new(Logged { follows_only, ..Logged::default() }));
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())
+    }
+
+    /// Fails if a put builds on writes that this node lacks, and no replay could later put it in its place. Its client
+    /// has seen the `missing` writes.
+    fn check_can_be_logged(
+        &self,
+        cx: &FlowContext,
+        state: &KeyState,
+        missing: DotSet,
+    ) -> Result<(), Problem> {
+        let write = &*cx.write;
+        // The base may have a checked write, which a replay would apply after the put.
+        let may_precede_base = write.has_only_base() && !self.has_read_quorum;
+        // A resolution would have edits without their ids, so their other attempts would count again.
+        let lacks_siblings = !write.is_patch()
+            && write.parent().is_some_and(|parent| parent.shown == Shown::Unknown)
+            && !self.has_searched
+            && !missing.within(
+                &cx.cluster_view.gc_markers.collected_dots(&write.target.storage_key).unwrap_or_default(),
+            );
+        if !(may_precede_base || lacks_siblings) {
+            Ok(())
+        } else if write.checked.is_some() {
+            Err(write.changed(cx.cluster_view, state, cx.wall()))
+        } else {
+            Err(Problem::Stale { missing: Vec::new() })
+        }
     }
 }
 

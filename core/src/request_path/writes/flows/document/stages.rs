@@ -85,13 +85,6 @@ impl Work {
         }
     }
 
-    pub(super) fn changed(&self, cluster_view: &ClusterView, write: &Write) -> Problem {
-        Problem::Changed {
-            is_conclusive: false,
-            context: cluster_view.context_token_for_state(&write.target, &self.state, self.wall),
-        }
-    }
-
     fn shown(&self) -> Shown {
         Shown::of(self.value().map(|value| &value[..]))
     }
@@ -359,7 +352,7 @@ impl Merger<'_> {
     fn check_overlap(&self, overlaps: bool) -> Result<(), Problem> {
         let refuses = self.write.merge_options().refuse_overlap;
         if overlaps && refuses {
-            return Err(self.work.changed(self.cluster_view, self.write));
+            return Err(self.write.changed(self.cluster_view, &self.work.state, self.work.wall));
         }
         Ok(())
     }
