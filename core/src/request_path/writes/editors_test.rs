@@ -208,8 +208,6 @@ fn retried_resolution_keeps_both_siblings() {
         let (basis, base) = (Basis::Context(siblings.context), Some("cy=1 dan=1 id=1".into()));
         let resolution = scene.put("ada=1 cy=1 dan=1 id=1", basis, base, None);
         scene.send(a, &resolution);
-        scene.refuse_as_stale(b, &resolution);
-        scene.deliver(c, b);
         scene.retry(b, &resolution);
     });
 }
@@ -251,8 +249,7 @@ fn resolution_of_a_carried_edit_stays_a_sibling() {
     scene.refuse_as_stale(1, &in_session);
     // It removes the tea, which a replay of Ada's first save would bring back.
     let resolution = scene.put("ada=1 ben=1", Basis::Context(siblings.context), None, None);
-    scene.refuse_as_stale(2, &resolution);
-    scene.send(1, &resolution);
+    scene.send(2, &resolution);
     assert_eq!(scene.heal(), "tea=1 | ada=1 ben=1");
 }
 
@@ -290,6 +287,23 @@ fn old_puts_stay_writable_while_an_edit_is_missing() {
         scene.save(1, &mut old.clone(), &format!("f{number}=1"));
     }
     assert_eq!(scene.heal().split(' ').count(), 72);
+}
+
+#[test]
+fn resend_waits_for_the_siblings_of_a_resolution() {
+    check(merge_at_write(), "cy=1 id=1", |scene, [a, b, c]| {
+        let ada = scene.split_at("id=1");
+        let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
+        scene.send(a, &put);
+        scene.update(c, "cy=1");
+        scene.deliver(c, a);
+        let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
+        let Outcome::Got(siblings) = scene.cluster.request(a, Level::One, get) else { panic!() };
+        let resolution = scene.put("cy=1 id=1", Basis::Context(siblings.context), None, None);
+        scene.send(b, &resolution);
+        scene.send(b, &resend);
+        assert_eq!(scene.read(b).document, "cy=1 id=1 | id=1 tea=1");
+    });
 }
 
 #[test]

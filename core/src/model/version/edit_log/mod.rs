@@ -280,6 +280,17 @@ impl EditLog {
         self.drop_covered_points();
     }
 
+    /// Records that a client's resolution has the edits of these writes, which have not arrived with their ids.
+    pub(crate) fn await_ids(&mut self, writes: &DotSet) {
+        self.checkpoint.iter_mut().for_each(|it| it.awaited.join(&writes.intersection(&it.dots)));
+    }
+
+    /// Returns the writes that [`EditLog::await_ids`] has recorded.
+    fn without_ids(&self) -> DotSet {
+        let resolution = self.checkpoint.as_ref().filter(|it| it.edit.is_some());
+        resolution.map(|it| it.awaited.intersection(&it.dots)).unwrap_or_default()
+    }
+
     /// Remembers the value that [`EditLog::snapshot_due`] has asked for.
     pub(crate) fn add_snapshot(&mut self, tips: DotSet, value: Bytes) {
         let value = self.values.add(Some(value));
@@ -342,7 +353,9 @@ impl EditLog {
         let sent = self.runs.iter().filter(|run| !run.kind.is_complete()).map(|run| &run.seen);
         let needed = DotSet::union(sent.chain(self.checkpoint.iter().map(|it| &it.awaited)));
         let seen = DotSet::union(self.runs.iter().filter(|run| run.kind.is_complete()).map(|run| &run.seen));
-        needed.minus(&self.contained()).minus(&self.deleted).minus(&seen)
+        let mut awaited = needed.minus(&self.contained()).minus(&self.deleted).minus(&seen);
+        awaited.join(&self.without_ids());
+        awaited
     }
 
     /// Returns which of the `known` writes precede every edit that builds on one of the `awaited`.

@@ -79,7 +79,7 @@ impl Siblings {
         let value_bytes = self.iter().map(|(_, version)| version.content.size_bytes()).max();
         let merges_max = merges_max(value_bytes.unwrap_or(0));
         let order = log.order();
-        if log.may_be_in_resolution(&order) {
+        if log.may_be_in_resolution(&order, self.seen()) {
             return None;
         }
         let mut plan = log.plan(&order, order.steps.len(), self.seen(), Combined::Complete);
@@ -102,13 +102,16 @@ impl Siblings {
 }
 
 impl EditLog {
-    /// Returns whether a client has resolved siblings that may have shown an edit before it arrived. No replay can tell
-    /// whether the resolution has that edit.
-    fn may_be_in_resolution(&self, order: &Order) -> bool {
+    /// Returns whether no replay can tell if a client's resolution already has some edit. Either a sibling has shown that
+    /// edit before it arrived, or it may be another attempt of one that the key, with its `known` writes, still lacks.
+    fn may_be_in_resolution(&self, order: &Order, known: &DotSet) -> bool {
         let Some(resolution) = self.checkpoint.as_ref().filter(|it| it.edit.is_some()) else { return false };
-        order.steps[order.known(order.steps.len())..]
-            .iter()
-            .any(|it| resolution.awaited.contains(it.step.dot()))
+        let lacks_ids = !self.without_ids().within(known);
+        order.steps[order.known(order.steps.len())..].iter().any(|Placed { step, .. }| {
+            let may_be_earlier = step.run.kind == RunKind::Retry
+                || !resolution.tips.within(&step.run.seen_at(step.from.counter));
+            resolution.awaited.contains(step.dot()) || (lacks_ids && may_be_earlier)
+        })
     }
 
     /// Plans the replay of the first `count` steps. The key has `known` writes.

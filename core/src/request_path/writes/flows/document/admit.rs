@@ -1,7 +1,7 @@
 //! Compares a put with its key's state, and decides whether it must be merged.
 
 use super::stages::{Standing, Work};
-use super::{Document, FlowContext, Logged, Read, Stage, Step, Write, step_deadline};
+use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline};
 use crate::model::quorum::{Count, Scope};
 use crate::model::request::Problem;
 use crate::model::version::edit_log::EditLog;
@@ -54,7 +54,15 @@ impl Document {
             // Without a read quorum, any node that can be reached may still have the writes.
             return Ok(Step::Read(Read::best_effort(cx.ctx, cx.write, 1)));
         }
-        self.check_can_be_logged(cx, state, if has_log { edits.minus(&known) } else { DotSet::new() })?;
+        if cx.write.has_only_base() && !self.has_read_quorum {
+            // The base may have a checked write that this node lacks, and that a replay would apply after the put.
+            return Err(Problem::Stale { missing: Vec::new() });
+        }
+        if is_behind && !self.has_searched {
+            let collected = cx.cluster_view.gc_markers.collected_dots(&cx.write.target.storage_key);
+            cx.write.logged.get_or_insert_default().unarrived =
+                edits.minus(&known).minus(&collected.unwrap_or_default());
+        }
         let wall = cx.wall();
         let mut log = siblings.edit_log(wall);
         cx.write.identify_creation(&log, state.is_live(wall));
@@ -98,37 +106,10 @@ impl Document {
             // The patch would be concurrent with an earlier write of its own client, and could lose to it.
             return Err(Problem::Stale { missing: Vec::new() });
         }
-        let follows_only = may_be_awaited.then(|| log.before_awaiting(&awaited, &known));
         cx.write.inputs = Some(Box::new(siblings.clone()));
-        cx.write.logged = Some(Box::new(Logged { follows_only, ..Logged::default() }));
+        cx.write.logged.get_or_insert_default().follows_only =
+            may_be_awaited.then(|| log.before_awaiting(&awaited, &known));
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())
-    }
-
-    /// Fails if a put builds on writes that this node lacks, and no replay could later put it in its place. Its client
-    /// has seen the `missing` writes.
-    fn check_can_be_logged(
-        &self,
-        cx: &FlowContext,
-        state: &KeyState,
-        missing: DotSet,
-    ) -> Result<(), Problem> {
-        let write = &*cx.write;
-        // The base may have a checked write, which a replay would apply after the put.
-        let may_precede_base = write.has_only_base() && !self.has_read_quorum;
-        // A resolution would have edits without their ids, so their other attempts would count again.
-        let lacks_siblings = !write.is_patch()
-            && write.parent().is_some_and(|parent| parent.shown == Shown::Unknown)
-            && !self.has_searched
-            && !missing.within(
-                &cx.cluster_view.gc_markers.collected_dots(&write.target.storage_key).unwrap_or_default(),
-            );
-        if !(may_precede_base || lacks_siblings) {
-            Ok(())
-        } else if write.checked.is_some() {
-            Err(write.changed(cx.cluster_view, state, cx.wall()))
-        } else {
-            Err(Problem::Stale { missing: Vec::new() })
-        }
     }
 }
 

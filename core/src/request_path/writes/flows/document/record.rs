@@ -29,6 +29,8 @@ pub(in crate::request_path::writes) struct Logged {
     /// Set if it stays unmerged, because its first attempt may be among the writes that other edits wait for. It then
     /// follows only these writes, and those that its client has seen.
     pub(super) follows_only: Option<DotSet>,
+    /// The writes that its client has seen, and that some node out of reach may have.
+    pub(super) unarrived: DotSet,
 }
 
 /// The log of a new version, and how that version is stored.
@@ -213,6 +215,7 @@ impl Write {
                     seen.join(&edits);
                     log.append(edit(RunKind::AsSent, seen, Before::Lost, value.clone()));
                     log.restart(&source.seen, DotSet::only(dot), Some(attempt.id), stamp, value.clone());
+                    logged.into_iter().for_each(|it| log.await_ids(&it.unarrived));
                 } else if let Some(earlier) = logged.and_then(|it| it.follows_only.as_ref()) {
                     let seen = DotSet::union([earlier, &edits].into_iter());
                     log.append(edit(RunKind::Retry, seen, base, value.clone()));
