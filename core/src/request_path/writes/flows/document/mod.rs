@@ -201,7 +201,7 @@ impl Document {
         applied_write: &mut AppliedWrite,
     ) {
         plain::prepare_reply(cx, state, applied_write);
-        let FlowContext { ctx, shared, write, .. } = cx;
+        let FlowContext { ctx, cluster_view, shared, write, .. } = cx;
         let (Some(Request { operation: Operation::Put { value, .. }, .. }), Some(attempt)) =
             (&write.request, write.attempt)
         else {
@@ -226,8 +226,8 @@ impl Document {
         let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
         let known = siblings.seen_or_inherited();
         let mut missing = write.context.as_ref().map(Context::edits).unwrap_or_default().minus(&known);
-        if self.has_searched && siblings.has_edit_log() {
-            // No node has these writes, so the client's next put need not look for them again.
+        if self.has_searched && siblings.has_edit_log() && write.is_connected(ctx, cluster_view) {
+            // No node has these writes or is passing them on, so the client's next put need not look for them again.
             (*seen, self.client_seen) = (seen.minus(&missing), self.client_seen.minus(&missing));
             missing = DotSet::new();
         }
