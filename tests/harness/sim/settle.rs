@@ -102,7 +102,10 @@ impl World {
             let is_rotten = machine.rot.as_ref().is_some_and(Rot::is_noticed);
             !is_rotten && machine.process.as_ref().is_none_or(|process| !process.node.is_rebuilding())
         };
-        let is_decided = |world: &World| world.machines.iter().all(is_repaired) || world.are_voters_lost();
+        let is_settled = |world: &World| world.check_reachability().is_ok() && world.are_all_verified();
+        let is_decided = |world: &World| {
+            world.machines.iter().all(is_repaired) || (world.are_voters_lost() && is_settled(world))
+        };
         self.wait_until(self.repair_us_max(), is_decided)?;
         if !self.machines.iter().all(is_repaired) {
             // A rebuild ends with a new plan, for which the operator must first replace lost voters (R26).
@@ -112,7 +115,6 @@ impl World {
         // After a duplicate process, members wait until the stopped one is marked down before they accept the
         // other.
         let is_shared = self.coverage.contains_key("notice NameInUse");
-        let is_settled = |world: &World| world.check_reachability().is_ok() && world.are_all_verified();
         self.wait_until(NAMESAKE_US_MAX, |world| !is_shared || is_settled(world))?;
         // The process that is finally accepted may have to abandon its disk.
         self.wait_until(self.repair_us_max(), |world| !is_shared || world.machines.iter().all(is_repaired))
