@@ -289,21 +289,53 @@ fn old_puts_stay_writable_while_an_edit_is_missing() {
     assert_eq!(scene.heal().split(' ').count(), 72);
 }
 
+/// Reads the siblings at one node, and puts `value` in their place at another.
+fn resolve_as(scene: &mut Scene, from: usize, to: usize, value: &str) {
+    let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
+    let Outcome::Got(siblings) = scene.cluster.request(from, Level::One, get) else { panic!() };
+    let resolution = scene.put(value, Basis::Context(siblings.context), None, None);
+    scene.send(to, &resolution);
+}
+
 #[test]
 fn resend_waits_for_the_siblings_of_a_resolution() {
-    check(merge_at_write(), "cy=1 id=1", |scene, [a, b, c]| {
-        let ada = scene.split_at("id=1");
-        let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
-        scene.send(a, &put);
-        scene.update(c, "cy=1");
-        scene.deliver(c, a);
-        let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
-        let Outcome::Got(siblings) = scene.cluster.request(a, Level::One, get) else { panic!() };
-        let resolution = scene.put("cy=1 id=1", Basis::Context(siblings.context), None, None);
-        scene.send(b, &resolution);
-        scene.send(b, &resend);
-        assert_eq!(scene.read(b).document, "cy=1 id=1 | id=1 tea=1");
-    });
+    for resolves_again in [false, true] {
+        check(merge_at_write(), "cy=1 id=1", |scene, [a, b, c]| {
+            let ada = scene.split_at("id=1");
+            let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
+            scene.send(a, &put);
+            scene.update(c, "cy=1");
+            scene.deliver(c, a);
+            resolve_as(scene, a, b, "cy=1 id=1");
+            if resolves_again {
+                scene.save(b, &mut ada.clone(), "jam=1");
+                resolve_as(scene, b, b, "cy=1 id=1");
+            }
+            scene.send(b, &resend);
+            assert_eq!(scene.read(b).document, "cy=1 id=1 | id=1 tea=1");
+        });
+    }
+}
+
+#[test]
+fn resolution_keeps_the_settled_ids_of_siblings_that_arrive_later() {
+    let scene = &mut Scene::new(&merge_at_write());
+    scene.update(0, "id=1");
+    let ada = scene.read(0);
+    let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
+    scene.send(0, &put);
+    scene.update(0, "tea=");
+    scene.count(0, "jam", 200);
+    scene.set_links(false);
+    for (node, edit) in [(0, "al=1"), (1, "bo=1"), (2, "cy=1")] {
+        scene.update(node, edit);
+    }
+    scene.deliver(2, 0);
+    resolve_as(scene, 0, 1, "id=1");
+    assert_eq!(scene.heal(), "bo=1 id=1");
+    scene.update(0, "jam=1");
+    scene.send(0, &resend);
+    assert_eq!(scene.heal(), "bo=1 id=1 jam=1");
 }
 
 #[test]

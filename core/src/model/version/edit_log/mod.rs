@@ -286,7 +286,7 @@ impl EditLog {
     }
 
     /// Returns the writes that [`EditLog::await_ids`] has recorded.
-    fn without_ids(&self) -> DotSet {
+    pub(crate) fn without_ids(&self) -> DotSet {
         let resolution = self.checkpoint.as_ref().filter(|it| it.edit.is_some());
         resolution.map(|it| it.awaited.intersection(&it.dots)).unwrap_or_default()
     }

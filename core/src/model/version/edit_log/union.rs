@@ -171,6 +171,12 @@ impl EditLog {
         };
         if let Some(Part { log, .. }) = source {
             (self.checkpoint, self.settled) = (log.checkpoint.clone(), log.settled.clone());
+            // A client's resolution has the edits of siblings whose logs its coordinator may have lacked.
+            if log.checkpoint.as_ref().is_some_and(|it| it.edit.is_some()) {
+                let own = log.settled.batches().next().map(|batch| batch.dots).unwrap_or_default();
+                let batches = parts.iter().flat_map(|part| part.log.settled.batches());
+                self.settle(batches.filter(|batch| !batch.dots.within(&own)));
+            }
             return;
         }
         // Only `restart` can follow, which needs all that the checkpoints contain.
