@@ -231,6 +231,8 @@ pub struct History {
     pub chains: crate::properties::c58_checked_writes::Chains,
     /// The writes among `dots` whose versions have not been seen.
     pub inferred: BTreeSet<Dot>,
+    /// The retries that were stored after another attempt had been collected. Their request has had its effect (R19).
+    after_collection: BTreeSet<Dot>,
     /// Keys of the run.
     pub keys: Vec<Key>,
     /// Requests.
@@ -390,6 +392,10 @@ impl History {
             self.tombstones.entry(fact.key).or_default().push(dot);
         }
         if let Some(mark) = fact.mark {
+            let mut earlier = self.marked_dots.get(&mark.request()).into_iter().flatten();
+            if earlier.any(|other| self.was_collected(fact.key, *other, Stamp::default())) {
+                self.after_collection.insert(dot);
+            }
             self.marked_dots.entry(mark.request()).or_default().push(dot);
         }
         self.dots.insert(dot, fact);
@@ -497,8 +503,11 @@ impl History {
             later.iter().chain(of_attempts.flatten()).chain(self.retries_of(*dot)).any(is_known)
         };
         let within = expiring.iter().copied().filter(|dot| context.contains(*dot));
-        let is_redundant =
-            |dot: Dot| self.knows_duplicate(dot, context) || self.is_deleted_write_back(dot, context);
+        let is_redundant = |dot: Dot| {
+            self.knows_duplicate(dot, context)
+                || self.is_deleted_write_back(dot, context)
+                || self.after_collection.contains(&dot)
+        };
         within.filter(|dot| lives(dot) && !superseded(dot) && !is_redundant(*dot)).collect()
     }
 
