@@ -299,7 +299,7 @@ fn resolve_as(scene: &mut Scene, from: usize, to: usize, value: &str) {
 
 #[test]
 fn resend_waits_for_the_siblings_of_a_resolution() {
-    for resolves_again in [false, true] {
+    for is_second_elsewhere in [None, Some(false), Some(true)] {
         check(merge_at_write(), "cy=1 id=1", |scene, [a, b, c]| {
             let ada = scene.split_at("id=1");
             let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
@@ -307,12 +307,14 @@ fn resend_waits_for_the_siblings_of_a_resolution() {
             scene.update(c, "cy=1");
             scene.deliver(c, a);
             resolve_as(scene, a, b, "cy=1 id=1");
-            if resolves_again {
+            let last = if is_second_elsewhere == Some(true) { c } else { b };
+            if is_second_elsewhere.is_some() {
                 scene.save(b, &mut ada.clone(), "jam=1");
-                resolve_as(scene, b, b, "cy=1 id=1");
+                resolve_as(scene, b, last, "cy=1 id=1");
+                scene.deliver(b, last);
             }
-            scene.send(b, &resend);
-            assert_eq!(scene.read(b).document, "cy=1 id=1 | id=1 tea=1");
+            scene.send(last, &resend);
+            assert_eq!(scene.read(last).document, "cy=1 id=1 | id=1 tea=1");
         });
     }
 }

@@ -2,8 +2,8 @@
 //! settled ids.
 //!
 //! ```text
-//!   head  number of deltas │ began at │ forgotten at │ forgotten dots │ deleted dots │ checkpoint? │ snapshots │ runs
-//!         │ attempts by actor
+//!   head  number of deltas │ began at │ forgotten at │ forgotten dots │ deleted dots │ flags │ unarrived dots?
+//!         │ checkpoint? │ snapshots │ runs │ attempts by actor
 //!   body  per delta: distance to its base, bytes │ settled ids
 //! ```
 
@@ -20,6 +20,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// The kinds of runs, by their stored number.
 const KINDS: [RunKind; 5] =
     [RunKind::Successor, RunKind::Merged, RunKind::Retry, RunKind::AsSent, RunKind::Checked];
+const HAS_CHECKPOINT: u8 = 1;
+const HAS_UNARRIVED: u8 = 2;
 const NOTHING: u64 = 0;
 const LOST: u64 = 1;
 /// Added to a value's distance from the last delta.
@@ -59,7 +61,13 @@ impl EditLog {
         put_stamp(b, self.forgotten_at);
         put_dots(b, &self.forgotten);
         put_dots(b, &self.deleted);
-        b.put_u8(u8::from(self.checkpoint.is_some()));
+        let has_unarrived = !self.unarrived.is_empty();
+        b.put_u8(
+            HAS_CHECKPOINT * u8::from(self.checkpoint.is_some()) + HAS_UNARRIVED * u8::from(has_unarrived),
+        );
+        if has_unarrived {
+            put_dots(b, &self.unarrived);
+        }
         if let Some(Checkpoint { dots, tips, awaited, edit, stamp, value }) = &self.checkpoint {
             for dots in [dots, tips, awaited] {
                 put_dots(b, dots);
@@ -134,7 +142,14 @@ impl EditLog {
         if let Some(mut body) = body {
             log.settled = SettledIds(body.take(body.remaining(), "settled ids")?);
         }
-        if r.flag("checkpoint")? {
+        let flags = r.u8("flags of a log")?;
+        if flags & !(HAS_CHECKPOINT | HAS_UNARRIVED) != 0 {
+            return Err(Malformed("flags of a log"));
+        }
+        if flags & HAS_UNARRIVED != 0 {
+            log.unarrived = read_dots(r)?;
+        }
+        if flags & HAS_CHECKPOINT != 0 {
             log.checkpoint = Some(Checkpoint {
                 dots: read_dots(r)?,
                 tips: read_dots(r)?,

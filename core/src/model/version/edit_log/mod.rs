@@ -52,6 +52,8 @@ pub(crate) struct EditLog {
     forgotten: DotSet,
     /// No such write is later than this.
     forgotten_at: Stamp,
+    /// Writes whose edits a client's resolution has, and whose ids may not have arrived.
+    unarrived: DotSet,
     /// When the first write in the log was made.
     began_at: Stamp,
     values: Values,
@@ -282,13 +284,19 @@ impl EditLog {
 
     /// Records that a client's resolution has the edits of these writes, which have not arrived with their ids.
     pub(crate) fn await_ids(&mut self, writes: &DotSet) {
-        self.checkpoint.iter_mut().for_each(|it| it.awaited.join(&writes.intersection(&it.dots)));
+        self.unarrived.join(writes);
     }
 
-    /// Returns the writes that [`EditLog::await_ids`] has recorded.
-    pub(crate) fn without_ids(&self) -> DotSet {
-        let resolution = self.checkpoint.as_ref().filter(|it| it.edit.is_some());
-        resolution.map(|it| it.awaited.intersection(&it.dots)).unwrap_or_default()
+    /// Stops waiting for the ids of these writes, or of all if the key's nodes have long been connected.
+    pub(crate) fn end_waits(&mut self, arrived: &DotSet, is_connected: impl FnOnce() -> bool) {
+        if !self.unarrived.is_empty() {
+            self.unarrived = if is_connected() { DotSet::new() } else { self.without_ids().minus(arrived) };
+        }
+    }
+
+    /// Returns the writes that [`EditLog::await_ids`] has recorded, and that no delete has seen.
+    fn without_ids(&self) -> DotSet {
+        self.unarrived.minus(&self.deleted)
     }
 
     /// Remembers the value that [`EditLog::snapshot_due`] has asked for.
@@ -369,14 +377,16 @@ impl EditLog {
         let edits = edits.intersection(&self.contained());
         let runs = self.runs.iter().filter(|run| !run.kind.is_complete() && !edits.within(&run.seen));
         let checkpoint = self.checkpoint.iter().filter(|it| !edits.within(&it.dots.minus(&it.tips)));
-        DotSet::union(runs.map(|run| &run.seen).chain(checkpoint.map(|it| &it.awaited)))
+        DotSet::union(
+            runs.map(|run| &run.seen).chain(checkpoint.flat_map(|it| [&it.awaited, &self.unarrived])),
+        )
     }
 
     /// Returns writes that were made before this time, because edits from before it build on them.
     pub(crate) fn needed_before(&self, time: Millis) -> DotSet {
         let runs = self.runs.iter().filter(|run| run.stamp.millis < time.0).map(|run| &run.seen);
-        let checkpoint = self.checkpoint.iter().filter(|it| it.stamp.millis < time.0).map(|it| &it.awaited);
-        DotSet::union(runs.chain(checkpoint))
+        let checkpoint = self.checkpoint.iter().filter(|it| it.stamp.millis < time.0);
+        DotSet::union(runs.chain(checkpoint.flat_map(|it| [&it.awaited, &self.unarrived])))
     }
 
     /// Returns the writes that are in the checkpoint or in a run.

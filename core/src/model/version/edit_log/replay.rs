@@ -105,13 +105,15 @@ impl EditLog {
     /// Returns whether no replay can tell if a client's resolution already has some edit. Either a sibling has shown that
     /// edit before it arrived, or it may be another attempt of one that the key, with its `known` writes, still lacks.
     fn may_be_in_resolution(&self, order: &Order, known: &DotSet) -> bool {
-        let Some(resolution) = self.checkpoint.as_ref().filter(|it| it.edit.is_some()) else { return false };
+        let Some(checkpoint) = &self.checkpoint else { return false };
         let lacks_ids = !self.without_ids().within(known);
-        order.steps[order.known(order.steps.len())..].iter().any(|Placed { step, .. }| {
-            let may_be_earlier = step.run.kind == RunKind::Retry
-                || !resolution.tips.within(&step.run.seen_at(step.from.counter));
-            resolution.awaited.contains(step.dot()) || (lacks_ids && may_be_earlier)
-        })
+        (lacks_ids || checkpoint.edit.is_some())
+            && order.steps[order.known(order.steps.len())..].iter().any(|Placed { step, .. }| {
+                let may_be_earlier = step.run.kind == RunKind::Retry
+                    || !checkpoint.tips.within(&step.run.seen_at(step.from.counter));
+                (checkpoint.edit.is_some() && checkpoint.awaited.contains(step.dot()))
+                    || (lacks_ids && may_be_earlier)
+            })
     }
 
     /// Plans the replay of the first `count` steps. The key has `known` writes.

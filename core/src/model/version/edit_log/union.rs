@@ -109,6 +109,7 @@ impl EditLog {
             log.attempts.extend(&part.attempts);
             log.deleted.join(&part.deleted);
             log.forgotten.join(&part.forgotten);
+            log.unarrived.join(&part.unarrived);
             log.forgotten_at = log.forgotten_at.max(part.forgotten_at);
         }
         log.began_at = parts.iter().map(|part| part.log.began_at).min().unwrap_or_default();
@@ -172,8 +173,8 @@ impl EditLog {
         if let Some(Part { log, .. }) = source {
             (self.checkpoint, self.settled) = (log.checkpoint.clone(), log.settled.clone());
             // A client's resolution has the edits of siblings whose logs its coordinator may have lacked.
-            if log.checkpoint.as_ref().is_some_and(|it| it.edit.is_some()) {
-                let own = log.settled.batches().next().map(|batch| batch.dots).unwrap_or_default();
+            let own = log.settled.batches().next().map(|batch| batch.dots).unwrap_or_default();
+            if own.is_empty() || log.checkpoint.as_ref().is_some_and(|it| it.edit.is_some()) {
                 let batches = parts.iter().flat_map(|part| part.log.settled.batches());
                 self.settle(batches.filter(|batch| !batch.dots.within(&own)));
             }

@@ -58,14 +58,13 @@ impl Document {
             // The base may have a checked write that this node lacks, and that a replay would apply after the put.
             return Err(Problem::Stale { missing: Vec::new() });
         }
+        if is_behind && !self.are_missing_lost(cx.ctx, cx.cluster_view, cx.write) {
+            let collected = cx.cluster_view.gc_markers.collected_dots(&cx.write.target.storage_key);
+            cx.write.logged.get_or_insert_default().unarrived =
+                edits.minus(&known).minus(&collected.unwrap_or_default());
+        }
         let wall = cx.wall();
         let mut log = siblings.edit_log(wall);
-        let missing = DotSet::union([&edits, &log.without_ids()].into_iter()).minus(&known);
-        let may_be_elsewhere = is_behind && !self.has_searched;
-        if !missing.is_empty() && (may_be_elsewhere || !cx.write.is_connected(cx.ctx, cx.cluster_view)) {
-            let collected = cx.cluster_view.gc_markers.collected_dots(&cx.write.target.storage_key);
-            cx.write.logged.get_or_insert_default().unarrived = missing.minus(&collected.unwrap_or_default());
-        }
         cx.write.identify_creation(&log, state.is_live(wall));
         // The base is looked up before the put waits, because earlier puts may evict it.
         cx.write.find_base(cx.ctx.config, &mut cx.shared.shown_values, siblings, &mut log, wall);

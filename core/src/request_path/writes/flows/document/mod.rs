@@ -25,6 +25,7 @@ use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, UpdateRun, WriteMerge};
 use crate::model::version::{Context, DotSet, KeyState, Lineage, Parent, Shown};
+use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::coverage::SessionWrites;
 use crate::request_path::writes::RETRY_AFTER_MS;
 use crate::runtime::plugin_calls::count_report;
@@ -192,6 +193,11 @@ impl Document {
         Step::Load
     }
 
+    /// Returns whether no node has the client's writes that this one lacks, or is passing them on.
+    fn are_missing_lost(&self, ctx: &StepContext, cluster_view: &ClusterView, write: &Write) -> bool {
+        self.has_searched && write.is_connected(ctx, cluster_view)
+    }
+
     /// If the stored value is not the client's, the reply's context must not cover it. Otherwise an editor that saves
     /// again without reading would erase the edits that were merged in.
     pub(super) fn prepare_reply(
@@ -226,8 +232,8 @@ impl Document {
         let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
         let known = siblings.seen_or_inherited();
         let mut missing = write.context.as_ref().map(Context::edits).unwrap_or_default().minus(&known);
-        if self.has_searched && siblings.has_edit_log() && write.is_connected(ctx, cluster_view) {
-            // No node has these writes or is passing them on, so the client's next put need not look for them again.
+        if siblings.has_edit_log() && self.are_missing_lost(ctx, cluster_view, write) {
+            // The client's next put need not look for them again.
             (*seen, self.client_seen) = (seen.minus(&missing), self.client_seen.minus(&missing));
             missing = DotSet::new();
         }

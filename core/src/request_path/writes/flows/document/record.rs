@@ -125,6 +125,7 @@ impl Write {
             self.edit.filter(|_| !mutant!(ctx, ShowsAbandonedAttempt)).unwrap_or(EditId::of_dot(issued.dot));
         let attempt = Attempt { dot: issued.dot, id, rank: self.attempt.map_or(0, |it| it.rank()) };
         let mut log = EditLog::unexpired(source.replaced(), source.wall);
+        log.end_waits(&source.known, || self.is_connected(ctx, cluster_view));
         let value = match &self.change {
             Change::Put { value, receipt: Some(_), .. } => {
                 source.add_join(&mut log, value, issued.stamp);
@@ -215,7 +216,7 @@ impl Write {
                     seen.join(&edits);
                     log.append(edit(RunKind::AsSent, seen, Before::Lost, value.clone()));
                     log.restart(&source.seen, DotSet::only(dot), Some(attempt.id), stamp, value.clone());
-                    logged.into_iter().for_each(|it| log.await_ids(&it.unarrived));
+                    logged.into_iter().for_each(|it| log.await_ids(&it.unarrived.intersection(&source.seen)));
                 } else if let Some(earlier) = logged.and_then(|it| it.follows_only.as_ref()) {
                     let seen = DotSet::union([earlier, &edits].into_iter());
                     log.append(edit(RunKind::Retry, seen, base, value.clone()));
