@@ -34,6 +34,10 @@ impl SeenRequests {
         self.0.contains(&hash_of_edit(id))
     }
 
+    pub(crate) fn add_edit(&mut self, id: EditId) {
+        self.add_all([hash_of_edit(id)]);
+    }
+
     /// Adds hashes, as far as there is room.
     pub(in crate::model::version) fn add_all(&mut self, hashes: impl IntoIterator<Item = u64>) {
         for hash in hashes {

@@ -13,6 +13,12 @@ use crate::base::id::Dot;
 use crate::model::version::{Context, DotSet, EditId, Siblings};
 
 impl EditLog {
+    /// Returns the writes whose edits a context names.
+    pub(crate) fn named_in(&self, context: &Context) -> DotSet {
+        let named = self.attempts.iter().filter(|attempt| context.requests.contains_edit(attempt.id));
+        DotSet::union(Vec::from_iter(named.map(|attempt| DotSet::only(attempt.dot))).iter())
+    }
+
     fn is_creation(&self, dot: Dot) -> bool {
         self.runs.iter().any(|run| run.first == dot && run.points[0].value == Value::Nothing)
     }

@@ -128,6 +128,10 @@ impl Writes {
         let flow_context = &mut FlowContext { ctx, cluster_view, shared: &mut self.shared, op, write };
         preparing.flow.prepare_reply(flow_context, state, &mut applied_write);
         applied_write.requests = state.seen_requests(applied_write.parent.as_deref(), &applied_write.seen);
+        if let (Some(edit), Some(_), Some(_)) = (write.edit, applied_write.requires, &applied_write.parent) {
+            // An editor has seen its own edit, although its context does not cover the merged version.
+            applied_write.requests.add_edit(edit);
+        }
         if write.checked.is_some() {
             preparing.wait_for(ctx, op, Pending::Round, None);
             return write.await_choice(applied_write);
