@@ -180,9 +180,9 @@ impl World {
         Exemption::MetadataLost.excuse(at_end(&self.operators.requests, &metadata.catalog), is_lost)
     }
 
-    /// Recovers the metadata log if too few voters still have the disks that it lists.
-    pub(super) fn recover_log_if_voters_are_lost(&mut self) -> Check {
-        if self.are_voters_lost() { self.recover_log() } else { Ok(()) }
+    /// Recovers the metadata log if it has forked, or if too few voters still have the disks that it lists.
+    pub(super) fn recover_log_if_stuck(&mut self) -> Check {
+        if self.metadata_log.is_forked || self.are_voters_lost() { self.recover_log() } else { Ok(()) }
     }
 
     pub(super) fn are_voters_lost(&self) -> bool {

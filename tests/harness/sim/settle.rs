@@ -108,8 +108,8 @@ impl World {
         };
         self.wait_until(self.repair_us_max(), is_decided)?;
         if !self.machines.iter().all(is_repaired) {
-            // A rebuild ends with a new plan, for which the operator must first replace lost voters (R26).
-            self.recover_log_if_voters_are_lost()?;
+            // A rebuild ends with a new plan, for which the operator must first recover a stuck metadata log (R26).
+            self.recover_log_if_stuck()?;
             self.wait_until(self.repair_us_max(), |world| world.machines.iter().all(is_repaired))?;
         }
         // After a duplicate process, members wait until the stopped one is marked down before they accept the

@@ -47,7 +47,7 @@ pub(super) fn any_keyspace(rng: &mut SeededRng) -> u64 {
 impl World {
     /// Checks C39. The cluster must be healthy.
     pub(in crate::sim) fn check_restore(&mut self) -> Check {
-        self.recover_log_if_voters_are_lost()?;
+        self.recover_log_if_stuck()?;
         let faults = self.options.faults;
         self.options.faults &= FAULTS.into_iter().fold(0, |mask, kind| mask | kind.bit());
         let stage = Stage::new(self);
