@@ -43,13 +43,16 @@ impl Write {
         Some(attempt.first_sent_at(sent_at)?..=attempt.first_sent_at(arrived_at)?)
     }
 
-    /// Returns [`Self::first_sent`] if it is too wide to order an `lww` retry against the writes of that time.
+    /// Returns [`Self::first_sent`] by this clock and any slower one, if that is too wide to order an `lww` retry against
+    /// the writes of that time.
     pub(super) fn unordered_times(
         &self,
         ctx: &StepContext,
         cluster_view: &ClusterView,
     ) -> Option<RangeInclusive<Millis>> {
-        self.first_sent(ctx, cluster_view).filter(|sent| sent.end().since(*sent.start()) > PROMPT_MS)
+        let (start, end) = self.first_sent(ctx, cluster_view)?.into_inner();
+        let start = Millis(start.0.saturating_sub(cluster_view.membership.lead_over_slowest_ms(ctx.now)));
+        (end.since(start) > PROMPT_MS).then_some(start..=end)
     }
 
     /// For a marked retry, returns the earliest time at which another clock may have stamped the first attempt.

@@ -243,6 +243,24 @@ fn an_lww_retry_that_waits_for_its_read_still_loses_to_later_writes() {
     assert_eq!(key.scene.read(1).document, "n=0");
 }
 
+#[test]
+fn an_lww_retry_at_a_fast_clock_beats_no_later_write() {
+    let mut key = Key::new(Kind::Lww);
+    key.scene.cluster.ahead_ms[1] = 300;
+    key.scene.cluster.run_for(5_000);
+    let (first, first_at) = (key.next("a=first"), key.scene.cluster.now.0);
+    key.scene.send(0, &first);
+    key.scene.cluster.run_for(100);
+    let later = key.next("a=later");
+    key.scene.send(0, &later);
+    let cluster = &mut key.scene.cluster;
+    cluster.run_for(30_000);
+    let request = Request::strict("k".into(), cluster.key.clone(), Level::Keyspace, first);
+    let outcome = cluster.call(1, Request { retry_of_ms_ago: Some(cluster.now.0 - first_at), ..request });
+    assert!(is_forgotten(&outcome), "{outcome:?}");
+    assert_eq!(key.scene.read(1).document, "a=later");
+}
+
 /// Sends a put's retry, which takes 300 ms to arrive. The key is written `offset_ms` after the first attempt, or
 /// before it if that is negative. Returns the retry's outcome, and the value that remains.
 fn delayed_lww_retry(has_arrived: bool, offset_ms: i64) -> (Outcome, String) {

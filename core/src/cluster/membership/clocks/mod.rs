@@ -279,6 +279,15 @@ impl Membership {
         self.wall(now).after(behind_ms.clamp(0, u64::MAX.into()) as u64)
     }
 
+    /// Returns by how much this node's clock is known to be ahead of the slowest one that may stamp writes.
+    pub(crate) fn lead_over_slowest_ms(&self, now: Millis) -> u64 {
+        let known = self.present().filter_map(|peer| peer.clock);
+        let slowest_ms = known.map(|clock| clock.at(self.running_ms).most_ms).min();
+        let lead_ms = slowest_ms.map_or(0, |most_ms| self.own_lead_ms(now) - most_ms);
+        // Neither of two clocks that are not skewed is further from the median.
+        lead_ms.clamp(0, (2 * SKEW_MS_MAX).into()) as u64
+    }
+
     /// Returns the offset of this node's clock from the median of all, or `None` if too few are known.
     pub(crate) fn own_offset(&self, now: Millis) -> Option<ClockOffset> {
         let own_ms = self.own_lead_ms(now);
