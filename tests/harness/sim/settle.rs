@@ -47,8 +47,8 @@ impl World {
     pub(super) fn end_faults(&mut self) -> Check {
         self.faults_enabled = false;
         self.plugins_out = false;
-        if self.options.calm == 1 && self.options.repeat_permille > 0 {
-            // Healing reconnects all links, which would be a fault for the resends that no client waits for.
+        if self.options.calm == 1 && self.options.repeat_permille + self.options.pipeline_permille > 0 {
+            // Healing reconnects all links, which would be a fault for the requests that no client waits for.
             self.run_for(LULL_US)?;
         }
         // A member on a long absence returns only after the others have stopped waiting for it.
