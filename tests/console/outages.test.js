@@ -1,6 +1,8 @@
 // Checks what the console shows when nodes stop, disks fill up and pages are reloaded, and how users get in.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { launch, visit } from "./browser.js";
@@ -132,4 +134,24 @@ test("a plaintext cluster with users starts again, and its console needs no toke
   await press("Sign in");
   await follow("Cluster");
   await sees("as a sees them");
+});
+
+test("nothing is forwarded to the port of a stopped node", async (t) => {
+  const cluster = await startCluster("--nodes", "1", "--insecure");
+  t.after(cluster.stop);
+  const { origin, hash } = new URL(cluster.console);
+  const headers = { "merganser-dev-key": hash.split("=")[1], "merganser-dev-node": "a" };
+  const session = await fetch(`${origin}/dev/session`, { method: "POST", headers });
+  headers["merganser-dev-key"] = (await session.json()).key;
+  assert.ok((await fetch(`${origin}/dev/command`, { method: "POST", headers, body: "kill a" })).ok);
+
+  let connections = 0;
+  const other = createServer((socket) => {
+    connections++;
+    socket.destroy();
+  });
+  await once(other.listen(Number(cluster.node.split(":")[1]), "127.0.0.1"), "listening");
+  t.after(() => other.close());
+  assert.equal((await fetch(`${origin}/v1/keyspaces`, { headers })).status, 502);
+  assert.equal(connections, 0);
 });

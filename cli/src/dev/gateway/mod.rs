@@ -64,6 +64,9 @@ pub(super) struct Target {
     pub(super) datacenter: String,
     pub(super) client: SocketAddr,
     pub(super) condition: &'static str,
+    /// If set, any program may listen on the node's port.
+    #[serde(skip)]
+    pub(super) is_stopped: bool,
     /// Where the node would have written the first operator's access token.
     #[serde(skip)]
     pub(super) token_file: PathBuf,
@@ -199,6 +202,7 @@ impl Gateway {
         let Some((node, channel)) = state.nodes.iter_mut().find(|(node, _)| node.name == name) else {
             anyhow::bail!("there is no node `{name}`");
         };
+        anyhow::ensure!(!node.is_stopped, "node {name} is not responding");
         if let Some(channel) = channel {
             return Ok(channel.clone());
         }

@@ -1,6 +1,6 @@
 //! The supervisor's side of the web console.
 
-use super::Supervisor;
+use super::{ProcessState, Supervisor};
 use crate::dev::commands;
 use crate::dev::gateway::{Target, WebCommand};
 use crate::dev::report::Event;
@@ -13,6 +13,7 @@ impl Supervisor {
             datacenter: spec.datacenter.clone(),
             client: spec.client(),
             condition: process.state().name(),
+            is_stopped: process.state() == ProcessState::Stopped,
             token_file: self.directory.operator_token_file(&spec.name),
         });
         self.gateway.publish(nodes, self.partition.clone());
