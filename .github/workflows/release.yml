@@ -31,7 +31,7 @@ jobs:
 
   packages:
     needs: [advisories, program]
-    # This image has rustup, Helm and dpkg-dev.
+    # This image has rustup and Helm.
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
