@@ -113,11 +113,12 @@ impl World {
             self.wait_until(self.repair_us_max(), |world| world.machines.iter().all(is_repaired))?;
         }
         // After a duplicate process, members wait until the stopped one is marked down before they accept the
-        // other.
-        let is_shared = self.coverage.contains_key("notice NameInUse");
-        self.wait_until(NAMESAKE_US_MAX, |world| !is_shared || is_settled(world))?;
+        // other. A node keeps an outdated disk until it hears that the others are repaired.
+        let is_disputed =
+            ["notice NameInUse", "notice OldDisk"].iter().any(|it| self.coverage.contains_key(*it));
+        self.wait_until(NAMESAKE_US_MAX, |world| !is_disputed || is_settled(world))?;
         // The process that is finally accepted may have to abandon its disk.
-        self.wait_until(self.repair_us_max(), |world| !is_shared || world.machines.iter().all(is_repaired))
+        self.wait_until(self.repair_us_max(), |world| !is_disputed || world.machines.iter().all(is_repaired))
     }
 
     /// Runs until `condition` holds, or for at most `us_max`.
