@@ -279,7 +279,8 @@ impl Membership {
         self.wall(now).after(behind_ms.clamp(0, u64::MAX.into()) as u64)
     }
 
-    /// Returns by how much this node's clock is known to be ahead of the slowest one that may stamp writes.
+    /// Returns by how much this node's clock is known to be ahead of the slowest. A skewed one counts too, because it may
+    /// have stamped writes before it knew that.
     pub(crate) fn lead_over_slowest_ms(&self, now: Millis) -> u64 {
         let known = self.present().filter_map(|peer| peer.clock);
         let slowest_ms = known.map(|clock| clock.at(self.running_ms).most_ms).min();
