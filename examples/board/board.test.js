@@ -200,6 +200,7 @@ test("two tabs merge their edits", OPTIONS, async (t) => {
 test("the focus follows a moved card, and goes on from a deleted one", OPTIONS, async (t) => {
   const { ada, ben } = await openTabs(t);
   await ada.add("Done", "One", "Two", "Three");
+  await ben.shows("Done", ["One", "Two", "Three"]);
   await ada.button("One").focus();
   await ben.button("One").press("ArrowDown");
   await ada.shows("Done", ["Two", "One", "Three"]);
