@@ -247,6 +247,10 @@ impl Document {
             *requires = Some(issued.dot);
         } else if let Some(parent) = parent {
             parent.shown = sent;
+            // A put that stays a sibling does not replace the merge that has its editor's earlier save.
+            let earlier =
+                write.context.as_ref().and_then(|it| it.requires).filter(|_| siblings.has_edit_log());
+            *requires = earlier.filter(|dot| known.contains(*dot) && !seen.contains(*dot));
         }
     }
 }
