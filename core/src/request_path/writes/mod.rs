@@ -200,7 +200,7 @@ struct AppliedWrite {
     marks: SeenMarks,
     /// The requests of the newest writes in the lineage of `parent`.
     requests: SeenRequests,
-    /// Set if the write's version differs from what the client sent. Its next put requires this write.
+    /// The version into which this write, or its client's previous one, was merged. The next put requires it.
     requires: Option<Dot>,
     siblings: u32,
 }

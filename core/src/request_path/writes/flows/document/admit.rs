@@ -127,18 +127,18 @@ fn awaited_attempts(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>
         return DotSet::new();
     }
     let known = siblings.seen_or_inherited();
-    let awaited = log.map_or_else(
-        || siblings.awaited(),
-        |log| {
+    let awaited = match log {
+        None => siblings.awaited(),
+        Some(log) => {
             let missing = log.awaited().minus(&known);
-            // A resend can be retried too, and its age then says nothing of the edit's first attempt.
             let earliest = write.earliest_attempt(cx.ctx, cx.cluster_view);
             let before = earliest.map(|earliest| log.needed_before(earliest)).unwrap_or_default();
             let of_retry = write.is_retry().then(|| missing.minus(&before));
+            // A resend can be retried too, and its age then says nothing of the edit's first attempt.
             let of_resend = may_be_resend.then(|| missing.minus(&log.needed_earlier_than(edits)));
             DotSet::union(of_retry.iter().chain(&of_resend))
-        },
-    );
+        }
+    };
     if write.is_rerun() { awaited } else { awaited.minus(edits) }
 }
 
