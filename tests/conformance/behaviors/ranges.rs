@@ -1,7 +1,7 @@
 //! Scans and watches.
 
 use super::{Cell, Policy};
-use crate::{data::sorted, rust::text};
+use crate::{data::sorted, eventually, rust::text};
 use anyhow::{Context as _, Result};
 use merganser_client::{Quorum, VALUE_BYTES_MAX, Write};
 use serde_json::{Value, json};
@@ -69,14 +69,23 @@ pub(super) async fn catch_up(cell: &mut Cell<'_>, fields: Value) -> Result<Vec<V
     Ok(serde_json::from_value(cell.driver.ok(json!({"op": "events"})).await?["events"].take())?)
 }
 
-/// A job that resumes a watch and stops at `synced` has all earlier changes. It also stops if there are none.
+/// A job that resumes a watch and stops at `synced` has all changes that the watch's replica has stored. It also
+/// stops if there are none.
 pub(super) async fn watch_backlog(cell: &mut Cell<'_>) -> Result<()> {
     let mut events = catch_up(cell, json!({})).await?;
     for count in [0, BACKLOG] {
         fill(cell, count).await?;
-        events = catch_up(cell, json!({"cursor": events.last().context("no events")?["cursor"]})).await?;
-        let changed = events.iter().filter(|event| event["type"] == "changed");
-        same!(BTreeSet::from_iter(changed.map(|event| text(&event["sort_key"]))).len(), count);
+        let from = json!({"cursor": events.last().context("no events")?["cursor"]});
+        let is_on_all_replicas = !matches!(cell.policy, Policy::Atomic);
+        let mut resume = async || {
+            let events = catch_up(cell, from.clone()).await?;
+            let changed = events.iter().filter(|event| event["type"] == "changed");
+            same!(BTreeSet::from_iter(changed.map(|event| text(&event["sort_key"]))).len(), count);
+            Ok(events)
+        };
+        // The watch's replica may still be storing what a majority has acknowledged. Each attempt starts from the
+        // same cursor, so a client that stops after one reply never passes.
+        events = if is_on_all_replicas { resume().await? } else { eventually(resume).await? };
     }
     Ok(())
 }
