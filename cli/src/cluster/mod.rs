@@ -105,7 +105,7 @@ enum Action {
         change: String,
     },
     /// Make metadata changes possible again after a majority of the voters permanently lost their disks.
-    /// Reads and writes never need this.
+    /// Gets and merged writes work without it.
     Recover(metadata::RecoverArgs),
     /// Show the members of the ring, or the primaries of one key.
     Topology {
