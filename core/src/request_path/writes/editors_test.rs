@@ -1,8 +1,11 @@
 //! Scenario tests of documents whose editors save without reading, or whose siblings a client resolves.
 
+use super::connectivity::REPLICATION_MS_MAX;
 use super::document_scene_test::*;
 use crate::model::request::{Basis, Level, Operation, Outcome, Want};
+use crate::model::storage_key;
 use crate::model::version::SKEW_MS_MAX;
+use crate::protocol::message::Message;
 
 /// Lets a client on node `b` replace the document and a sibling by `id=2`, and gives node `a` the result.
 fn resolve(scene: &mut Scene, a: usize, b: usize) {
@@ -316,6 +319,55 @@ fn resend_waits_for_the_siblings_of_a_resolution() {
             scene.send(last, &resend);
             assert_eq!(scene.read(last).document, "cy=1 id=1 | id=1 tea=1");
         });
+    }
+}
+
+/// Connects the nodes for a long time, in which they hand over no writes.
+fn connect_with_backlog(scene: &mut Scene) {
+    scene.cluster.holds = |_, message| {
+        matches!(message, Message::Replicate { .. } | Message::Hint { .. } | Message::Tree(..) | Message::Read { .. })
+    };
+    scene.set_links(true);
+    scene.cluster.run_for(REPLICATION_MS_MAX + 10_000);
+    scene.cluster.held.clear();
+}
+
+#[test]
+fn resend_waits_for_an_attempt_in_a_backlog() {
+    let scene = &mut Scene::new(&merge_at_write());
+    let ada = scene.split_at("id=1");
+    let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
+    scene.send(1, &put);
+    let mut ben = scene.read(1);
+    scene.save(0, &mut ben, "ben=1 tea=");
+    connect_with_backlog(scene);
+    scene.send(0, &resend);
+    scene.cluster.release();
+    assert_eq!(scene.heal(), "ben=1 id=1");
+}
+
+#[test]
+fn resolution_waits_for_its_siblings_until_they_are_known_to_be_lost() {
+    for is_lost in [false, true] {
+        let scene = &mut Scene::new(&merge_at_write());
+        let ada = scene.split_at("id=1");
+        let disk = scene.stored(1).unwrap();
+        let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
+        scene.send(1, &put);
+        scene.update(2, "cy=1");
+        scene.deliver(2, 1);
+        resolve_as(scene, 1, 0, "cy=1 id=1");
+        if is_lost {
+            scene.cluster.disks[1].retain(|key, _| storage_key::parse_object(key).is_none());
+            scene.receive(1, &disk);
+            scene.heal();
+        } else {
+            connect_with_backlog(scene);
+        }
+        scene.count(0, "n", 20);
+        scene.send(0, &resend);
+        scene.cluster.release();
+        assert_eq!(scene.heal(), if is_lost { "cy=1 id=1 n=20 tea=1" } else { "cy=1 id=1 n=20" });
     }
 }
 

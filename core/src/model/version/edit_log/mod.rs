@@ -287,11 +287,9 @@ impl EditLog {
         self.unarrived.join(writes);
     }
 
-    /// Stops waiting for the ids of these writes, or of all if the key's nodes have long been connected.
-    pub(crate) fn end_waits(&mut self, arrived: &DotSet, is_connected: impl FnOnce() -> bool) {
-        if !self.unarrived.is_empty() {
-            self.unarrived = if is_connected() { DotSet::new() } else { self.without_ids().minus(arrived) };
-        }
+    /// Stops waiting for the ids of these writes.
+    pub(crate) fn end_waits(&mut self, arrived: &DotSet) {
+        self.unarrived = self.without_ids().minus(arrived);
     }
 
     /// Returns the writes that [`EditLog::await_ids`] has recorded, and that no delete has seen.

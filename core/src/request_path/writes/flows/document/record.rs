@@ -125,7 +125,7 @@ impl Write {
             self.edit.filter(|_| !mutant!(ctx, ShowsAbandonedAttempt)).unwrap_or(EditId::of_dot(issued.dot));
         let attempt = Attempt { dot: issued.dot, id, rank: self.attempt.map_or(0, |it| it.rank()) };
         let mut log = EditLog::unexpired(source.replaced(), source.wall);
-        log.end_waits(&source.known, || self.is_connected(ctx, cluster_view));
+        log.end_waits(&source.known);
         let value = match &self.change {
             Change::Put { value, receipt: Some(_), .. } => {
                 source.add_join(&mut log, value, issued.stamp);
@@ -152,7 +152,7 @@ impl Write {
             value_bytes: value.map_or(0, Bytes::len),
             budget_bytes: ctx.config.edit_log_bytes,
         };
-        if log.is_long(limits) && siblings.iter().all(|version| source.is_replaced(version)) {
+        if log.is_due(limits) && siblings.iter().all(|version| source.is_replaced(version)) {
             // A key that is rarely written needs no read, which this node would have forgotten by its next write.
             let newest = siblings.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
             let is_settled = self.is_everywhere(ctx, cluster_view, newest);
