@@ -15,7 +15,7 @@
 //!
 //! The round of an atomic key serves at most one write, and all gets and failed conditions that were waiting when it
 //! began: `waiting` validates a request, and `evaluate` says what it does to a state. `checked` has what differs for
-//! checked writes. See `docs/decisions/consensus.md` and `docs/decisions/consensus.md`.
+//! checked writes. See `docs/decisions/consensus.md`.
 
 #[cfg(test)]
 mod atomic_test;

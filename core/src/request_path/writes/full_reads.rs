@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const PERIOD_MS: u64 = 60_000;
 /// One operation in this many may start a full read, so that a key that is rarely written does not pay for one each time.
 const STARTS_ONE_IN: u64 = 16;
-/// The same for the writes of a document whose log is worth settling.
+/// The same for the writes of a document whose log is long.
 const TRIMS_ONE_IN: u64 = 4;
 /// How many keys have their latest full read remembered. Losing one only makes its key keep its ids for longer.
 const KEYS_MAX: usize = 20_000;
@@ -105,7 +105,7 @@ impl FullReads {
         }
     }
 
-    /// Starts a full read at the write `dot` of a document whose log is worth settling, unless one may still finish.
+    /// Starts a full read at the write `dot` of a document whose log is long, unless one may still finish.
     pub(super) fn start_for_log(
         &mut self,
         ctx: &mut StepContext,

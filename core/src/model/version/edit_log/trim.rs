@@ -41,11 +41,9 @@ impl Limits {
 }
 
 impl EditLog {
-    /// Returns whether the log is worth settling, because it is long or waits for writes that may be lost.
-    pub(crate) fn is_due(&self, limits: Limits) -> bool {
-        self.attempts.len() > SLACK * limits.kept
-            || self.size_bytes() > SLACK * limits.kept_bytes()
-            || !self.unarrived.is_empty()
+    /// Returns whether the log is worth trimming.
+    pub(crate) fn is_long(&self, limits: Limits) -> bool {
+        self.attempts.len() > SLACK * limits.kept || self.size_bytes() > SLACK * limits.kept_bytes()
     }
 
     /// Returns about how large the log is, without its settled ids.
@@ -64,10 +62,6 @@ impl EditLog {
     /// Moves the checkpoint over the `stable` writes, which all nodes have, and settles their ids. `seen` is the key's
     /// context, which lacks the actors that have been retired.
     pub(crate) fn settle_stable(&mut self, stable: &DotSet, seen: &DotSet, limits: Limits, now: Stamp) {
-        // What a stable resolution has, and no node has by now, was lost or collected.
-        if self.checkpoint.as_ref().is_some_and(|it| it.tips.within(stable)) {
-            self.unarrived = DotSet::new();
-        }
         let order = self.order();
         let (mut count, mut bytes) = (order.steps.len().saturating_sub(1), 0);
         while count > order.steps.len().saturating_sub(limits.kept) {
@@ -87,7 +81,7 @@ impl EditLog {
             && let Some(checkpoint) = &mut self.checkpoint
         {
             // What no node has by now was lost or collected.
-            checkpoint.awaited = DotSet::new();
+            (checkpoint.awaited, self.unarrived) = Default::default();
             settled.join(&checkpoint.dots);
             self.runs.retain(|run| run.points.len() > 1);
         }

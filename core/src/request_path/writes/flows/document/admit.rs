@@ -72,7 +72,15 @@ impl Document {
             return Ok(Step::AwaitTurn(step_deadline(cx)));
         }
         cx.write.recheck_condition(cx.ctx, cx.cluster_view, state)?;
-        let awaited = awaited_attempts(cx, siblings, has_log.then_some(&log), &edits);
+        let mut awaited = awaited_attempts(cx, siblings, has_log.then_some(&log), &edits);
+        // Only a primary's copy gets what a read finds.
+        if !awaited.is_empty() && cx.is_primary() && cx.write.is_connected(cx.ctx, cx.cluster_view) {
+            if self.has_searched {
+                awaited = DotSet::new();
+            } else if !std::mem::replace(&mut self.has_sought_attempts, true) {
+                return Ok(Step::Read(search(cx, awaited)));
+            }
+        }
         let may_be_awaited = !awaited.is_empty();
         // If no node has the client's writes, they were deleted and collected. A patch's tests then fail instead of waiting.
         let is_current = !may_be_awaited && (!is_behind || (self.has_searched && siblings.is_empty()));
@@ -131,7 +139,7 @@ fn awaited_attempts(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>
             let earliest = write.earliest_attempt(cx.ctx, cx.cluster_view);
             missing(log).minus(&earliest.map(|earliest| log.needed_before(earliest)).unwrap_or_default())
         }
-        None if write.is_retry() && !write.is_connected(cx.ctx, cx.cluster_view) => siblings.awaited(),
+        None if write.is_retry() => siblings.awaited(),
         _ => DotSet::new(),
     };
     if write.is_rerun() { awaited } else { awaited.minus(edits) }
@@ -145,11 +153,15 @@ fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
     }
     let read = Read::of_quorum(cx.write, cx.write.early_deadline(cx.ctx));
     read.check_possible(cx.cluster_view, cx.write).ok()?;
-    let Some(context) = cx.write.context.as_ref().filter(|_| is_behind) else { return Some(read) };
-    // Any node that can be reached may have the client's writes.
+    Some(cx.write.context.as_ref().filter(|_| is_behind).map_or(read, |context| search(cx, context.edits())))
+}
+
+/// Returns a read that asks all nodes that can be reached, until it has found these writes.
+fn search(cx: &FlowContext, writes: DotSet) -> Read {
+    let read = Read::of_quorum(cx.write, cx.write.early_deadline(cx.ctx));
     let need =
         Count::Exactly(cx.cluster_view.requirement(&cx.write.target, read.need).needed).within(Scope::Global);
-    Some(Read { need, sloppy: true, at_least: context.edits(), ..read })
+    Read { need, sloppy: true, at_least: writes, ..read }
 }
 
 impl Write {

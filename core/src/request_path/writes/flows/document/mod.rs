@@ -36,8 +36,10 @@ use stages::{Merger, Next, Work};
 pub(crate) struct Document {
     /// What the client had seen. A condition can add deletes to the write's own context.
     client_seen: DotSet,
-    /// Whether all nodes have been read that could have the client's writes.
+    /// Whether all nodes have been read that could have a write of the key.
     has_searched: bool,
+    /// Whether the put has started a read for the missing writes that may be its earlier attempts.
+    has_sought_attempts: bool,
     /// Whether a read has reached R primaries.
     has_read_quorum: bool,
     /// Whether the patch has compared its session with the key.
@@ -48,7 +50,7 @@ pub(crate) struct Document {
 }
 
 enum Stage {
-    /// The put waits for its key's draft or its turn. It reads other replicas at most once.
+    /// The put waits for its key's draft or its turn. It catches up with other replicas at most once.
     Admitting {
         has_read: bool,
     },
@@ -75,6 +77,7 @@ impl Document {
         Document {
             client_seen: write.seen(),
             has_searched: false,
+            has_sought_attempts: false,
             has_read_quorum: false,
             has_sought_session: false,
             awaited_session: None,

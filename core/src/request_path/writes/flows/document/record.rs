@@ -152,7 +152,7 @@ impl Write {
             value_bytes: value.map_or(0, Bytes::len),
             budget_bytes: ctx.config.edit_log_bytes,
         };
-        if log.is_due(limits) && siblings.iter().all(|version| source.is_replaced(version)) {
+        if log.is_long(limits) && siblings.iter().all(|version| source.is_replaced(version)) {
             // A key that is rarely written needs no read, which this node would have forgotten by its next write.
             let newest = siblings.iter().map(|(_, version)| version.stamp).max().unwrap_or_default();
             let is_settled = self.is_everywhere(ctx, cluster_view, newest);
