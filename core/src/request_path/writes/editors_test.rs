@@ -325,41 +325,42 @@ fn resend_waits_for_the_siblings_of_a_resolution() {
 #[test]
 fn missing_attempt_is_lost_only_if_no_node_has_it() {
     for (is_resolution, is_lost) in [(false, false), (false, true), (true, false), (true, true)] {
-        let scene = &mut Scene::new(&merge_at_write());
-        let ada = scene.split_at("id=1");
-        let first = scene.stored(1).unwrap();
-        let lose_writes = |scene: &mut Scene, node: usize| {
-            scene.cluster.disks[node].retain(|key, _| storage_key::parse_object(key).is_none());
-            scene.receive(node, &first);
-        };
-        let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
-        scene.send(1, &put);
-        if is_resolution {
-            scene.update(2, "cy=1");
-            scene.deliver(2, 1);
-            resolve_as(scene, 1, 0, "cy=1 id=1");
-        } else {
-            // A search finds at most one of the two writes that this editor builds on.
-            let mut cy = scene.read(1);
-            scene.save(2, &mut cy, "jam=1");
-            lose_writes(scene, 2);
-            scene.save(0, &mut cy, "cy=1 tea=");
-        }
-        if is_lost {
-            lose_writes(scene, 1);
-        }
-        // The nodes are connected for long, but their handoff has a backlog.
-        scene.cluster.holds = |_, message| {
-            matches!(message, Message::Replicate { .. } | Message::Hint { .. } | Message::Tree(..))
-        };
-        scene.set_links(true);
-        scene.cluster.run_for(REPLICATION_MS_MAX + 10_000);
-        scene.update(0, "n=1");
+        let expected = if is_lost { "cy=1 id=1 n=1 tea=1" } else { "cy=1 id=1 n=1" };
+        check(merge_at_write(), expected, |scene, [a, b, c]| {
+            let ada = scene.split_at("id=1");
+            let first = scene.stored(b).unwrap();
+            let lose_writes = |scene: &mut Scene, node: usize| {
+                scene.cluster.disks[node].retain(|key, _| storage_key::parse_object(key).is_none());
+                scene.receive(node, &first);
+            };
+            let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "tea=1"));
+            scene.send(b, &put);
+            if is_resolution {
+                scene.update(c, "cy=1");
+                scene.deliver(c, b);
+                resolve_as(scene, b, a, "cy=1 id=1");
+            } else {
+                // A search finds at most one of the two writes that this editor builds on.
+                let mut cy = scene.read(b);
+                scene.save(c, &mut cy, "jam=1");
+                lose_writes(scene, c);
+                scene.save(a, &mut cy, "cy=1 tea=");
+            }
+            if is_lost {
+                lose_writes(scene, b);
+            }
+            // The nodes are connected for long, but their handoff has a backlog.
+            scene.cluster.holds = |_, message| {
+                matches!(message, Message::Replicate { .. } | Message::Hint { .. } | Message::Tree(..))
+            };
+            scene.set_links(true);
+            scene.cluster.run_for(REPLICATION_MS_MAX + 10_000);
+            scene.update(a, "n=1");
 
-        let Outcome::Wrote(reply) = scene.cluster.request(0, Level::One, resend) else { panic!() };
-        assert_eq!(reply.merge.map(|merge| merge.is_duplicate), Some(!is_lost));
-        scene.cluster.release();
-        assert_eq!(scene.heal(), if is_lost { "cy=1 id=1 n=1 tea=1" } else { "cy=1 id=1 n=1" });
+            let Outcome::Wrote(reply) = scene.cluster.request(a, Level::One, resend) else { panic!() };
+            assert_eq!(reply.merge.map(|merge| merge.is_duplicate), Some(!is_lost));
+            scene.cluster.release();
+        });
     }
 }
 
