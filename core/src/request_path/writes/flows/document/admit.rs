@@ -129,17 +129,19 @@ impl Document {
 fn awaited_attempts(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>, edits: &DotSet) -> DotSet {
     let write = &*cx.write;
     let has_room = siblings.len() < UNMERGED_MAX.min(write.target.entry.settings.siblings_max as usize);
-    let missing = |log: &EditLog| log.awaited().minus(&siblings.seen_or_inherited());
+    let may_be_resend = has_room && write.checked.is_none() && !write.has_edit_id_of_request();
     let awaited = match log {
-        // The put may be a resend, whose first attempt can be as old as its context.
-        Some(log) if has_room && write.checked.is_none() && !write.has_edit_id_of_request() => {
-            missing(log).minus(&log.needed_earlier_than(edits))
-        }
-        Some(log) if write.is_retry() => {
+        Some(log) if write.is_retry() || may_be_resend => {
+            let missing = log.awaited().minus(&siblings.seen_or_inherited());
             let earliest = write.earliest_attempt(cx.ctx, cx.cluster_view);
-            missing(log).minus(&earliest.map(|earliest| log.needed_before(earliest)).unwrap_or_default())
+            let before = earliest.map(|earliest| log.needed_before(earliest)).unwrap_or_default();
+            let of_retry = write.is_retry().then(|| missing.minus(&before));
+            // A resend can be retried too, and its age then says nothing of the edit's first attempt.
+            let of_resend = may_be_resend.then(|| missing.minus(&log.needed_earlier_than(edits)));
+            DotSet::union(of_retry.iter().chain(&of_resend))
         }
-        None if write.is_retry() => siblings.awaited(),
+        // Without a log, the key's context covers the missing writes, so no read could look for them.
+        None if write.is_retry() && !write.is_connected(cx.ctx, cx.cluster_view) => siblings.awaited(),
         _ => DotSet::new(),
     };
     if write.is_rerun() { awaited } else { awaited.minus(edits) }
