@@ -393,7 +393,8 @@ impl History {
         }
         if let Some(mark) = fact.mark {
             let mut earlier = self.marked_dots.get(&mark.request()).into_iter().flatten();
-            if earlier.any(|other| self.was_collected(fact.key, *other, Stamp::default())) {
+            let collected = self.collected.get(&fact.key);
+            if earlier.any(|other| collected.is_some_and(|it| it.state.covers(*other, Stamp::default()))) {
                 self.after_collection.insert(dot);
             }
             self.marked_dots.entry(mark.request()).or_default().push(dot);
