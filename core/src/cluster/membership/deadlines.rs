@@ -66,7 +66,10 @@ impl Membership {
 
     /// Returns the uptime by which an admitted write must get its dot, or be proposed.
     pub(crate) fn store_by_ms(&self, request: &Request, now: Millis, deadline: Millis) -> u64 {
-        self.running_ms_at(now, deadline).min(request.store_by_ms.unwrap_or(u64::MAX))
+        // Event time lags after the clock was set back, so `deadline` can be late for a write that has waited here.
+        let until =
+            request.until.filter(|until| until.boot_id == self.boot_id()).map(|until| until.running_ms);
+        until.into_iter().chain(request.store_by_ms).fold(self.running_ms_at(now, deadline), u64::min)
     }
 
     /// Converts the event time `at` to this node's uptime, given that the event time is currently `now`.
