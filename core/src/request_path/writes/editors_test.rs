@@ -414,3 +414,32 @@ fn save_from_the_other_side_blocks_nobody() {
         scene.save(b, &mut ada, "eggs=");
     });
 }
+
+/// Creates a document on one side and edits it on the other, which lacks it. Returns what a reader gets there.
+fn edit_before_its_creation(scene: &mut Scene, a: usize, b: usize) -> Editor {
+    scene.set_links(false);
+    let mut ada = scene.read(a);
+    scene.save(a, &mut ada, "tea=1");
+    scene.save(b, &mut ada, "jam=1 tea=");
+    scene.read(b)
+}
+
+#[test]
+fn delete_does_not_leave_the_creation_of_its_document() {
+    check(merge_at_write(), GONE, |scene, [a, b, _]| {
+        let ada = edit_before_its_creation(scene, a, b);
+        scene.deliver(a, b);
+        scene.refuse_delete(b, ada);
+        scene.delete(b);
+    });
+}
+
+#[test]
+fn successor_has_nothing_of_a_creation_that_its_delete_has_missed() {
+    check(merge_at_write(), "id=2", |scene, [a, b, _]| {
+        let basis = Basis::Context(edit_before_its_creation(scene, a, b).context);
+        let delete = Operation::Delete { basis, request_id: scene.request_id() };
+        let mut ada = Editor { document: GONE.into(), context: scene.send(b, &delete) };
+        scene.save(a, &mut ada, "id=2");
+    });
+}

@@ -172,15 +172,19 @@ pub(super) fn commit(cx: &mut CommitContext) -> Result<Commit<Applied>, Problem>
     Ok(Commit::Done(AppliedWrite { parent, created, ..applied_write }))
 }
 
-/// Returns whether a delete has left a value that may build on what its client saw. A document cannot be taken apart,
-/// so one unseen edit keeps all of it.
+/// Returns whether a delete has left a value that may belong to the document that its client saw. A document cannot be
+/// taken apart, so one unseen edit keeps all of it.
 fn outlasts_delete(before: &Siblings, after: &Siblings, write: &Write, wall: Millis) -> bool {
     let seen = write.context.as_ref().map(Context::edits).unwrap_or_default();
+    let needed = || {
+        let deleted = before.iter().filter(|version| before.is_seen_in(&seen, version));
+        DotSet::union([&seen, &EditLog::of(deleted).awaited()].into_iter())
+    };
     after.visible().filter(|(_, version)| !version.is_gone(wall)).any(|entry @ (dot, version)| {
         if version.log.is_some() {
             // Even a new document may be another attempt of a write that has not arrived.
             return !seen.within(&before.seen_or_inherited())
-                || !EditLog::of([entry].into_iter()).is_independent_of(&seen);
+                || !EditLog::of([entry].into_iter()).is_independent_of(&needed());
         }
         let lineage = Lineage::of_version(*dot, version);
         lineage.era.is_some() || !lineage.dots.intersection(&seen).is_empty()
