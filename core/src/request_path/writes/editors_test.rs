@@ -443,3 +443,21 @@ fn successor_has_nothing_of_a_creation_that_its_delete_has_missed() {
         scene.save(a, &mut ada, "id=2");
     });
 }
+
+#[test]
+fn successor_erases_no_edit_that_its_delete_has_missed() {
+    for ([a, b, _], reads) in ORDERS.into_iter().flat_map(|order| [(order, false), (order, true)]) {
+        let scene = &mut Scene::new(&merge_at_write());
+        let mut ada = scene.split_at("id=1");
+        scene.update(a, "ben=1");
+        scene.save(a, &mut ada, "tea=1");
+        scene.save(b, &mut ada, "jam=1");
+        let basis = Basis::Context(scene.read(b).context);
+        let delete = Operation::Delete { basis, request_id: scene.request_id() };
+        let deleted = Editor { document: GONE.into(), context: scene.send(b, &delete) };
+        let mut cy = if reads { scene.read(b) } else { deleted };
+        scene.save(a, &mut cy, "cy=1");
+        let document = scene.heal();
+        assert!(document.starts_with("ben=1 cy=1"), "{document}");
+    }
+}

@@ -8,7 +8,7 @@
 
 use super::union::Part;
 use super::values::Value;
-use super::{Attempt, EditLog};
+use super::{Attempt, EditLog, StoredLog};
 use crate::base::id::Dot;
 use crate::model::version::{Context, DotSet, EditId, Siblings};
 
@@ -48,6 +48,15 @@ impl Siblings {
 
     fn id_of_request(&self, dot: Dot) -> Option<EditId> {
         self.mark_of(dot).map(EditId::of_mark)
+    }
+
+    /// Returns the dots of the documents that have writes which are not among the `deleted`. A delete removes an edit
+    /// that has not arrived, but not the others with which that edit was merged.
+    pub(crate) fn with_edits_beyond(&self, deleted: &DotSet) -> DotSet {
+        let is_beyond = |log: &StoredLog| !log.dots.intersection(self.seen()).within(deleted);
+        let versions =
+            self.iter().filter(|(_, it)| !it.is_delete() && it.log.as_deref().is_some_and(is_beyond));
+        DotSet::union(Vec::from_iter(versions.map(|(dot, _)| DotSet::only(*dot))).iter())
     }
 
     /// Returns the dots of the versions of whose edits a client has seen this or another attempt.

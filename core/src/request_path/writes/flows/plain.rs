@@ -59,12 +59,15 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
 }
 
 impl Write {
-    /// Lets a delete, or a put that follows one, also replace the versions that only have other attempts of deleted edits.
+    /// Lets a delete, or a put that follows one, replace the versions that have only deleted edits, in any of their attempts.
     pub(super) fn cover_deleted_attempts(&mut self, state: &KeyState) {
         let is_delete = matches!(self.change, Change::Delete { receipt: None });
-        if let (KeyState::Causal(siblings), Some(context)) = (state, &mut self.context)
-            && (is_delete || context.parent.as_ref().is_some_and(|parent| parent.shown == Shown::Nothing))
-        {
+        let (KeyState::Causal(siblings), Some(context)) = (state, &mut self.context) else { return };
+        let follows_delete = context.parent.as_ref().is_some_and(|parent| parent.shown == Shown::Nothing);
+        if follows_delete {
+            context.seen = context.seen.minus(&siblings.with_edits_beyond(&context.seen));
+        }
+        if is_delete || follows_delete {
             context.seen.join(&siblings.seen_as_attempts(context));
         }
     }
@@ -183,8 +186,9 @@ fn outlasts_delete(before: &Siblings, after: &Siblings, write: &Write, wall: Mil
     after.visible().filter(|(_, version)| !version.is_gone(wall)).any(|entry @ (dot, version)| {
         if version.log.is_some() {
             // Even a new document may be another attempt of a write that has not arrived.
-            return !seen.within(&before.seen_or_inherited())
-                || !EditLog::of([entry].into_iter()).is_independent_of(&needed());
+            let needed = needed();
+            return !needed.within(&before.seen_or_inherited())
+                || !EditLog::of([entry].into_iter()).is_independent_of(&needed);
         }
         let lineage = Lineage::of_version(*dot, version);
         lineage.era.is_some() || !lineage.dots.intersection(&seen).is_empty()
