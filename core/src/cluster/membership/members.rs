@@ -52,6 +52,9 @@ impl Membership {
         }
         self.departed_actors =
             layout.departed.iter().flat_map(|departed| departed.actors.iter().copied()).collect();
+        let is_listed = layout.disks.get(&own) == Some(&self.identity.now().disk);
+        let namesakes = layout.departed.iter().filter(|departed| is_listed && departed.node == own);
+        self.namesake_disks = namesakes.filter_map(|departed| departed.disk).collect();
         self.index_dead_actors();
         self.has_single_copies = metadata.catalog.stored().any(|entry| entry.settings.total_copies() == 1);
         self.follow_lost(ctx, &layout.lost);

@@ -190,6 +190,37 @@ fn a_node_that_could_not_write_who_it_is_tries_again_also_after_its_clock_was_pu
 }
 
 #[test]
+fn a_listed_disk_succeeds_that_of_a_departed_member_without_a_rebuild() {
+    for (is_listed, departed, is_rebuilt) in [(true, 77, false), (true, 78, true), (false, 77, true)] {
+        let mut cluster = Cluster::new(3);
+        let (own, other, mut effects) = (cluster.id(0), cluster.id(1), Effects::new());
+        let node = &mut cluster.nodes[0];
+        let mut metadata = crate::model::layout::Metadata::clone(node.metadata());
+        let listed = if is_listed { node.membership.identity().now().disk } else { DiskId(79) };
+        metadata.layout.disks.insert(own, listed);
+        metadata.layout.departed.push(crate::model::layout::Departed {
+            name: "n0".into(),
+            node: own,
+            disk: Some(DiskId(departed)),
+            actors: Vec::new(),
+        });
+        // A member that has missed the departure still has the entry of the earlier member.
+        let mut known = crate::model::boot_info::tests::entry(77, 0, 5, 0);
+        known.boot_info.boot_id = node.membership.boot_id().wrapping_add(1);
+        known.boot_info.former_disks.clear();
+        node.enter_membership(cluster.now, &mut effects, |membership, ctx| {
+            membership.follow(ctx, &metadata);
+            membership.on_own_entry(ctx, other, &known)
+        });
+        assert_eq!(node.is_rebuilding(), is_rebuilt);
+        effects.into_iter().for_each(|effect| cluster.perform(0, effect));
+        cluster.run();
+        cluster.run_for(500);
+        assert_eq!(boot_infos(&cluster, 1, 0).former_disks, [DiskId(77)]);
+    }
+}
+
+#[test]
 fn what_a_new_disk_hears_of_former_ones_while_it_writes_who_it_is_is_kept_too() {
     let mut cluster = Cluster::new(3);
     let mut effects = Effects::new();

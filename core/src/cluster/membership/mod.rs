@@ -122,6 +122,8 @@ pub(crate) struct Membership {
     is_member: bool,
     /// The actors of members that have left.
     departed_actors: Vec<ActorId>,
+    /// The last disks of members that had this node's name and have left. Empty unless the metadata lists this disk.
+    namesake_disks: Vec<DiskId>,
     /// The disks that the members have agreed may not return, by member.
     lost: BTreeMap<NodeId, DiskId>,
     /// Some keyspace has one copy of each key, so this node's directory holds keys that no other does.
@@ -281,6 +283,7 @@ impl Membership {
             rebuilt_ranges: None,
             is_member: true,
             departed_actors: Vec::new(),
+            namesake_disks: Vec::new(),
             lost: BTreeMap::new(),
             has_single_copies: false,
             dead_actors: BTreeSet::new(),

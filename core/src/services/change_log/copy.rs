@@ -96,10 +96,10 @@ impl ChangeLogs {
         chunk: &StagedChunk,
     ) -> bool {
         let layout = view.metadata_service.layout();
-        // A chunk of another change is dropped anyway.
-        let Some(moving) = layout.moving.as_ref().filter(|_| chunk.placed == layout.placed) else {
-            return true;
-        };
+        // A chunk is refused anyway if its change is another one, or is not durable yet. After a crash, a supplier
+        // without its change would look as if it had outlived that change, and leave a gap.
+        let may_import = chunk.placed == layout.placed && view.metadata_service.is_placed_durably();
+        let Some(moving) = layout.moving.as_ref().filter(|_| may_import) else { return true };
         for &(keyspace, _) in &chunk.survey.kinds {
             if !self.has_feed(keyspace) {
                 continue;

@@ -235,7 +235,7 @@ impl Membership {
     }
 
     /// Makes this disk the successor of the one in `boot_info`: it continues that disk's boot count, and that
-    /// disk's actors are dead.
+    /// disk's actors are dead. This disk is rebuilt, unless the other one left the cluster and so handed its keys over.
     pub(super) fn succeed(&mut self, ctx: &mut StepContext, boot_info: &BootInfo) {
         let now = &mut self.identity.now;
         now.boots = now.boots.max(boot_info.boots.saturating_add(1));
@@ -247,7 +247,11 @@ impl Membership {
         now.former_actors.retain(|former| *former != actor);
         let disk = now.disk;
         now.former_disks.retain(|former| *former != disk);
-        self.begin_rebuild(ctx);
+        if self.namesake_disks.contains(&boot_info.disk) {
+            self.store_identity(ctx);
+        } else {
+            self.begin_rebuild(ctx);
+        }
     }
 
     /// Starts a rebuild, because this disk may lack writes that were acknowledged under this node's name

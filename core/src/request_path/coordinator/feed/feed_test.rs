@@ -727,6 +727,36 @@ fn a_supplier_that_is_lost_with_its_log_resets_consumers() {
     assert_eq!(consumer.follow(&mut cluster, 0).0, [ResetCause::Lost]);
 }
 
+#[test]
+fn a_receiver_that_restarts_without_the_change_resets_nobody() {
+    let mut cluster = lww(3);
+    write(&mut cluster, 0, 0..20);
+    let mut consumer = Consumer::after_listing(&mut cluster);
+    let joiner = cluster.invite(0);
+    let before = cluster.disks[joiner].clone();
+    // The joiner cannot store the change, so it refuses the chunks.
+    cluster.full.insert(joiner);
+    cluster.holds = |_, message| matches!(message, Message::Transfer(..));
+    commit(&mut cluster, 0, vec![Edit::Replace(name(2), name(joiner))]);
+    cluster.run_for(1_000);
+    cluster.chunk_keys_max = 0;
+    cluster.full.clear();
+    cluster.run_for(1_000);
+    // This leaves what a crash does after every write but that of the metadata has succeeded.
+    cluster.crash(joiner, true);
+    for key in [storage_key::metadata(), storage_key::journal()] {
+        cluster.disks[joiner].remove(&key);
+        cluster.disks[joiner].extend(before.get(&key).map(|record| (key.clone(), record.clone())));
+    }
+    cluster.isolate(joiner);
+    cluster.boot(joiner);
+    cluster.run_for(1_000);
+    cluster.blocked_links.clear();
+    cluster.release();
+    wait_for_phase(&mut cluster, 0, None);
+    assert_eq!(consumer.follow(&mut cluster, 0).0, []);
+}
+
 /// Returns a backup's consumer that has its first cursor.
 fn backup(cluster: &mut Cluster) -> Consumer {
     let mut backup = Consumer::new();
