@@ -6,6 +6,7 @@ use crate::model::request::{Basis, Level, Operation, Outcome, Want};
 use crate::model::storage_key;
 use crate::model::version::SKEW_MS_MAX;
 use crate::protocol::message::Message;
+use std::collections::BTreeSet;
 
 /// Lets a client on node `b` replace the document and a sibling by `id=2`, and gives node `a` the result.
 fn resolve(scene: &mut Scene, a: usize, b: usize) {
@@ -301,6 +302,23 @@ fn resolve_as(scene: &mut Scene, from: usize, to: usize, value: &str) {
 }
 
 #[test]
+fn resolution_of_deleted_siblings_copies_nothing_into_a_successor() {
+    for [a, b, c] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write());
+        scene.split_at("id=1");
+        scene.update(a, "cy=1");
+        scene.update(b, "dan=1");
+        scene.deliver(a, b);
+        scene.deliver(b, c);
+        scene.delete(c);
+        scene.update(c, "id=2");
+        resolve_as(scene, b, b, "cy=1 dan=1 id=1");
+        let healed = scene.heal();
+        assert_eq!(BTreeSet::from_iter(healed.split(" | ")), BTreeSet::from(["cy=1 dan=1 id=1", "id=2"]));
+    }
+}
+
+#[test]
 fn resend_waits_for_the_siblings_of_a_resolution() {
     for is_second_elsewhere in [None, Some(false), Some(true)] {
         check(merge_at_write(), "cy=1 id=1", |scene, [a, b, c]| {
@@ -413,51 +431,4 @@ fn save_from_the_other_side_blocks_nobody() {
         // This node has never had the field, and the removal counts all the same.
         scene.save(b, &mut ada, "eggs=");
     });
-}
-
-/// Creates a document on one side and edits it on the other, which lacks it. Returns what a reader gets there.
-fn edit_before_its_creation(scene: &mut Scene, a: usize, b: usize) -> Editor {
-    scene.set_links(false);
-    let mut ada = scene.read(a);
-    scene.save(a, &mut ada, "tea=1");
-    scene.save(b, &mut ada, "jam=1 tea=");
-    scene.read(b)
-}
-
-#[test]
-fn delete_does_not_leave_the_creation_of_its_document() {
-    check(merge_at_write(), GONE, |scene, [a, b, _]| {
-        let ada = edit_before_its_creation(scene, a, b);
-        scene.deliver(a, b);
-        scene.refuse_delete(b, ada);
-        scene.delete(b);
-    });
-}
-
-#[test]
-fn successor_has_nothing_of_a_creation_that_its_delete_has_missed() {
-    check(merge_at_write(), "id=2", |scene, [a, b, _]| {
-        let basis = Basis::Context(edit_before_its_creation(scene, a, b).context);
-        let delete = Operation::Delete { basis, request_id: scene.request_id() };
-        let mut ada = Editor { document: GONE.into(), context: scene.send(b, &delete) };
-        scene.save(a, &mut ada, "id=2");
-    });
-}
-
-#[test]
-fn successor_erases_no_edit_that_its_delete_has_missed() {
-    for ([a, b, _], reads) in ORDERS.into_iter().flat_map(|order| [(order, false), (order, true)]) {
-        let scene = &mut Scene::new(&merge_at_write());
-        let mut ada = scene.split_at("id=1");
-        scene.update(a, "ben=1");
-        scene.save(a, &mut ada, "tea=1");
-        scene.save(b, &mut ada, "jam=1");
-        let basis = Basis::Context(scene.read(b).context);
-        let delete = Operation::Delete { basis, request_id: scene.request_id() };
-        let deleted = Editor { document: GONE.into(), context: scene.send(b, &delete) };
-        let mut cy = if reads { scene.read(b) } else { deleted };
-        scene.save(a, &mut cy, "cy=1");
-        let document = scene.heal();
-        assert!(document.starts_with("ben=1 cy=1"), "{document}");
-    }
 }

@@ -22,6 +22,8 @@ mod connectivity;
 mod document_scene_test;
 mod driver;
 #[cfg(test)]
+mod early_deletes_test;
+#[cfg(test)]
 mod edit_logs_test;
 #[cfg(test)]
 mod editors_test;

@@ -1,4 +1,4 @@
-//! Lets a context stand for the other attempts of its newest edits.
+//! Decides which versions of a document a context covers: those whose edits its client has seen, in any attempt.
 //!
 //! Ada's put is stored on a node that is cut off, and her retry elsewhere. She deletes the document, and then reaches the
 //! first node again. Only her context can tell it that she has seen the edit that it still shows.
@@ -8,9 +8,9 @@
 
 use super::union::Part;
 use super::values::Value;
-use super::{Attempt, EditLog, StoredLog};
-use crate::base::id::Dot;
-use crate::model::version::{Context, DotSet, EditId, Siblings};
+use super::{Attempt, EditLog};
+use crate::base::id::{Dot, Millis};
+use crate::model::version::{Context, DotSet, EditId, Lineage, Siblings};
 
 impl EditLog {
     /// Returns the writes whose edits a context names.
@@ -50,13 +50,23 @@ impl Siblings {
         self.mark_of(dot).map(EditId::of_mark)
     }
 
-    /// Returns the dots of the documents that have writes which are not among the `deleted`. A delete removes an edit
-    /// that has not arrived, but not the others with which that edit was merged.
-    pub(crate) fn with_edits_beyond(&self, deleted: &DotSet) -> DotSet {
-        let is_beyond = |log: &StoredLog| !log.dots.intersection(self.seen()).within(deleted);
-        let versions =
-            self.iter().filter(|(_, it)| !it.is_delete() && it.log.as_deref().is_some_and(is_beyond));
-        DotSet::union(Vec::from_iter(versions.map(|(dot, _)| DotSet::only(*dot))).iter())
+    /// Returns the dots of the versions that a context names, although its client has not seen all of their edits. A dot
+    /// stands for both an edit and its version, and a delete can remove an edit without the others in that version.
+    pub(crate) fn seen_in_part(&self, context: &Context, now: Millis) -> DotSet {
+        // Only a context with a parent names the edits in logs.
+        let Some(parent) = &context.parent else { return DotSet::new() };
+        let mut versions = DotSet::new();
+        for entry @ (dot, version) in self.values().filter(|(dot, _)| context.seen.contains(*dot)) {
+            if let Some(log) = version.log.as_ref().filter(|log| !log.dots.within(&context.seen))
+                && !version.is_expired(now)
+                // A long context is shortened to the version that its client has written.
+                && parent.lineage != Lineage::unknown(*dot)
+                && !log.dots.minus(&context.seen).within(&Part::of(entry, None).log.deleted)
+            {
+                versions.join(&DotSet::only(*dot));
+            }
+        }
+        versions
     }
 
     /// Returns the dots of the versions of whose edits a client has seen this or another attempt.

@@ -66,6 +66,10 @@ impl Step<'_> {
 
     /// Returns whether this step follows the first edit of `other`.
     fn has_seen(&self, other: &Step) -> bool {
+        if self.run.kind == RunKind::Successor && self.run.first.actor != other.run.first.actor {
+            // Its delete may have removed an actor's edit without the earlier ones.
+            return !self.run.seen.intersection(&other.span()).is_empty();
+        }
         self.run.last_seen(self.from.counter, other.run.first.actor) > other.from.counter
     }
 

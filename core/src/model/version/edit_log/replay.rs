@@ -79,7 +79,7 @@ impl Siblings {
         let value_bytes = self.iter().map(|(_, version)| version.content.size_bytes()).max();
         let merges_max = merges_max(value_bytes.unwrap_or(0));
         let order = log.order();
-        if log.may_be_in_resolution(&order, self.seen()) {
+        if log.conflicts_with_resolution(&order, self.seen()) {
             return None;
         }
         let mut plan = log.plan(&order, order.steps.len(), self.seen(), Combined::Complete);
@@ -102,17 +102,20 @@ impl Siblings {
 }
 
 impl EditLog {
-    /// Returns whether no replay can tell if a client's resolution already has some edit. Either a sibling has shown that
-    /// edit before it arrived, or it may be another attempt of one that the key, with its `known` writes, still lacks.
-    fn may_be_in_resolution(&self, order: &Order, known: &DotSet) -> bool {
+    /// Returns whether some edit cannot be replayed onto a client's resolution, whose own change is unknown:
+    ///
+    /// - The resolution may have the edit already. Either a sibling has shown it before it arrived, or it may be another
+    ///   attempt of one that the key, with its `known` writes, still lacks.
+    /// - The edit creates the document, perhaps after a delete of the resolved siblings, which a merge would bring back.
+    fn conflicts_with_resolution(&self, order: &Order, known: &DotSet) -> bool {
         let Some(checkpoint) = &self.checkpoint else { return false };
-        let lacks_ids = !self.without_ids().within(known);
-        (lacks_ids || checkpoint.edit.is_some())
+        let (lacks_ids, is_resolution) = (!self.without_ids().within(known), checkpoint.edit.is_some());
+        (lacks_ids || is_resolution)
             && order.steps[order.known(order.steps.len())..].iter().any(|Placed { step, .. }| {
-                let may_be_earlier = step.run.kind == RunKind::Retry
-                    || !checkpoint.tips.within(&step.run.seen_at(step.from.counter));
-                (checkpoint.edit.is_some() && checkpoint.awaited.contains(step.dot()))
-                    || (lacks_ids && may_be_earlier)
+                let is_concurrent = !checkpoint.tips.within(&step.run.seen_at(step.from.counter));
+                (is_resolution && checkpoint.awaited.contains(step.dot()))
+                    || (lacks_ids && (is_concurrent || step.run.kind == RunKind::Retry))
+                    || (is_resolution && is_concurrent && step.from.value == Value::Nothing)
             })
     }
 

@@ -50,7 +50,7 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
             Err(Problem::Stale { missing: Vec::new() })
         }
         Input::Loaded(state) => {
-            cx.write.cover_deleted_attempts(state);
+            cx.write.cover_by_edits(state, cx.wall());
             Ok(cx.write.find_in_log(state, cx.wall())?.map_or(Step::Commit, Step::Resend))
         }
         Input::Repeated(_, issued) => Ok(Step::Resend(issued)),
@@ -59,13 +59,15 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
 }
 
 impl Write {
-    /// Lets a delete, or a put that follows one, replace the versions that have only deleted edits, in any of their attempts.
-    pub(super) fn cover_deleted_attempts(&mut self, state: &KeyState) {
+    /// Lets the context cover a document's version only if it covers all of its edits. For a delete, or a put that follows
+    /// one, any attempt of each edit will do.
+    pub(super) fn cover_by_edits(&mut self, state: &KeyState, wall: Millis) {
         let is_delete = matches!(self.change, Change::Delete { receipt: None });
         let (KeyState::Causal(siblings), Some(context)) = (state, &mut self.context) else { return };
         let follows_delete = context.parent.as_ref().is_some_and(|parent| parent.shown == Shown::Nothing);
-        if follows_delete {
-            context.seen = context.seen.minus(&siblings.with_edits_beyond(&context.seen));
+        // A write-back has read whole versions.
+        if self.request.is_some() && siblings.has_edit_log() {
+            context.seen = context.seen.minus(&siblings.seen_in_part(context, wall));
         }
         if is_delete || follows_delete {
             context.seen.join(&siblings.seen_as_attempts(context));
@@ -241,6 +243,14 @@ pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &
                     .or_else(|| merged_since(cx.write, siblings, earlier.dot))
             })
             .flatten();
+    }
+    let own = siblings.iter().find(|(dot, version)| *dot == applied_write.issued.dot && version.is_delete());
+    if let Some(log) = own.and_then(|(_, delete)| delete.log.as_ref()) {
+        // The client's next creation must replace all that was deleted, as after a read.
+        let seen = DotSet::union([&applied_write.seen, &log.dots].into_iter());
+        if seen.spans().len() <= DOCUMENT_SPANS_MAX {
+            applied_write.seen = seen;
+        }
     }
     if !siblings.has_edit_log() {
         applied_write.seen = filled(&applied_write.seen, siblings);

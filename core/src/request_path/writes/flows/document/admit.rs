@@ -20,7 +20,7 @@ impl Document {
         has_read: bool,
     ) -> Result<Step, Problem> {
         let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
-        cx.write.cover_deleted_attempts(state);
+        cx.write.cover_by_edits(state, cx.wall());
         let known = siblings.seen_or_inherited();
         let edits = cx.write.context.as_ref().map(Context::edits).unwrap_or_default();
         let has_log = cx.write.has_edit_log(cx.cluster_view, siblings);

@@ -109,7 +109,11 @@ impl Document {
             }
             (Stage::Logging(work), Input::Logged(Some(id))) => Ok(self.logged(cx, work, id)),
             (Stage::Logging(work), Input::Logged(None)) => self.not_logged(cx, *work),
-            (Stage::Ready, Input::Loaded(_)) => Ok(Step::Commit),
+            (Stage::Ready, Input::Loaded(state)) => {
+                // An unmerged put also meets the versions that have arrived while it waited.
+                cx.write.cover_by_edits(state, cx.wall());
+                Ok(Step::Commit)
+            }
             // Before and after its merge, this is a plain write.
             (stage, input) => {
                 self.stage = stage;

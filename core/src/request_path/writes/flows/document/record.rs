@@ -114,7 +114,7 @@ impl Write {
         let inputs =
             self.inputs.as_deref().filter(|_| self.merged_context.is_some() || self.attempt.is_none());
         let siblings = inputs.unwrap_or(stored);
-        let mut source = Source {
+        let source = Source {
             siblings,
             is_joined: inputs.is_some(),
             known: siblings.seen_or_inherited().without(&[FIRST_ATTEMPTS]),
@@ -138,10 +138,11 @@ impl Write {
             }
             _ => {
                 log.list(attempt, issued.stamp);
-                // What a deleted edit builds on goes with it, even if that has not arrived. The reply names it
-                // too, so that the client's next creation replaces it.
-                source.seen.join(&log.awaited().minus(&source.known));
-                log.delete_all(&DotSet::union([&source.seen, &DotSet::only(issued.dot)].into_iter()));
+                // What a deleted edit builds on goes with it, even if that has not arrived.
+                let awaited = log.awaited().minus(&source.known);
+                log.delete_all(&DotSet::union(
+                    [&source.seen, &awaited, &DotSet::only(issued.dot)].into_iter(),
+                ));
                 None
             }
         };
