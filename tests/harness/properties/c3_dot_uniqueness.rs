@@ -7,14 +7,17 @@
 use super::{Check, violated};
 use crate::history::{DotFact, History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{CheckedDots, KeyState, Version};
+use merganser_core::model::version::{CheckedDots, KeyState, Version, codec};
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
     // A checked write that its own round has replaced is in no stored version.
     let live = state.live_dots();
-    for past in state.consensus().iter().flat_map(|consensus| &consensus.history.writes) {
+    // While a proposal is open, only that has the history, with further writes that may never take effect.
+    let proposal = state.open_proposal().and_then(|proposal| codec::proposal_in(proposal).ok());
+    for past in proposal.as_ref().unwrap_or(state).consensus().iter().flat_map(|it| &it.history.writes) {
         let dot = CheckedDots::of(&history.keys[key].storage_key).dot(past.revision);
-        if let Some(op) = history.op_marked(past.request).filter(|_| !live.contains(&dot)) {
+        let is_replaced = !live.contains(&dot) && (proposal.is_none() || state.seen().contains(dot));
+        if let Some(op) = history.op_marked(past.request).filter(|_| is_replaced) {
             history.infer(dot, op, past.stamp());
         }
     }
