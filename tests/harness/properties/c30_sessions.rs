@@ -4,7 +4,6 @@
 //! Writes that were garbage-collected, or retired with their dead actors, need not be covered. They were deleted
 //! or replaced on every replica, so a read that lacks them does not go back.
 
-use super::c4_no_resurrection::has_overtaken;
 use super::{Check, violated};
 use crate::history::{History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
@@ -54,22 +53,12 @@ pub fn on_versions(history: &History, op: OpIndex, required: &Context, shown: &[
     };
     for dot in shown {
         let mut known = history.came_after(*dot).into_iter().filter(has_seen);
-        if let Some(later) = known
-            .find(|later| !has_overtaken(history, *later, *dot) && !follows_overtaker(history, *later, *dot))
+        if let Some(later) =
+            known.find(|later| !super::c4_no_resurrection::has_overtaken(history, *later, *dot))
         {
             let (old, new) = (history.name(*dot), history.name(later));
             return violated("C30", format!("op {op} returns {old}, but its session saw {new} replace it"));
         }
     }
     Ok(())
-}
-
-/// Returns whether a document's `put` lacks an `edit`, and follows it only through puts that have overtaken it. Those did
-/// not replace it, so a client that resolves them as siblings does not either.
-fn follows_overtaker(history: &History, put: Dot, edit: Dot) -> bool {
-    let leads_to_put = |first: &&Dot| **first == put || history.came_after(**first).contains(&put);
-    let firsts = Vec::from_iter(history.superseders.get(&edit).into_iter().flatten().filter(leads_to_put));
-    history.ledger.stored.iter().any(|it| it.dot == put && !it.lineage.contains(edit))
-        && !firsts.is_empty()
-        && firsts.into_iter().all(|first| has_overtaken(history, *first, edit))
 }

@@ -18,7 +18,6 @@ use crate::document::{self, Document, EditId, Field};
 use crate::history::{END, History, KeyIndex, Op, OpIndex, Seen, What};
 use crate::properties::c46_edits::{self, Edit};
 use crate::properties::c57_nothing_returns::{self, Delete, Stored};
-use crate::properties::c58_checked_writes::is_checked;
 use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
 use merganser_core::base::id::Dot;
@@ -342,19 +341,12 @@ impl World {
         for (dot, version) in siblings.values().filter(|(dot, _)| !history.dots.contains_key(dot)) {
             let op = version.request.and_then(|mark| history.op_marked(mark));
             let Some(edit) = op.and_then(|op| history.ledger.sent.get(&op)) else { continue };
+            let base = &history.ledger.edits[edit].base;
+            let (documents, writes) = self.stored_at(node, key);
+            unreceived.extend(base.tally.keys().filter(|edit| !documents.iter().any(|it| it.has(**edit))));
+            // An edit may have arrived while the put was being merged.
             let own = version.content.value().and_then(|value| Document::decode(value)).unwrap_or_default();
-            // A round stores one version for all of its writes.
-            let is_round = is_checked(&history.keys[key].storage_key, *dot);
-            let shares_round =
-                |id: &&EditId| is_round && history.ledger.stored.iter().all(|it| !it.document.has(**id));
-            let edits = own.tally.keys().filter(shares_round).chain([edit]);
-            let bases = Vec::from_iter(edits.flat_map(|id| history.ledger.edits[id].base.tally.keys()));
-            let (documents, writes) = self.stored_at(node, key, siblings);
-            // An edit may also have arrived while the put was being merged.
-            let is_missing = |id: &EditId| {
-                !documents.iter().any(|it| it.has(*id)) || (siblings.len() > 1 && !own.has(*id))
-            };
-            unreceived.extend(bases.into_iter().copied().filter(is_missing));
+            unreceived.extend(base.tally.keys().filter(|edit| siblings.len() > 1 && !own.has(**edit)));
             // The node may have applied a resent edit itself, while the base has it from another node's write.
             let missing = writes_of(*dot, version).minus(&writes);
             for (_, write) in history.dots.iter().filter(|(dot, it)| it.key == key && missing.contains(**dot))
@@ -400,10 +392,8 @@ impl World {
         self.history.ledger.awaited.insert((key, node), awaited);
     }
 
-    /// Returns the documents and the writes of a key that a node has, in its own copy and in hints. A node that is no
-    /// primary writes to one hint, so only the copies count that are part of the `written` state.
-    fn stored_at(&self, node: usize, key: KeyIndex, written: &Siblings) -> (Vec<Document>, DotSet) {
-        let is_primary = self.primaries_at(node, key).contains(&self.machines[node].id);
+    /// Returns the documents and the writes of a key that a node has, in its own copy and in hints.
+    pub(super) fn stored_at(&self, node: usize, key: KeyIndex) -> (Vec<Document>, DotSet) {
         let object = &self.history.keys[key].storage_key;
         let read = |storage_key: &[u8]| self.read_now(node, storage_key).ok().flatten();
         let mut records = Vec::from_iter(read(object));
@@ -414,9 +404,7 @@ impl World {
         let (mut documents, mut writes) = (Vec::new(), DotSet::new());
         for record in records {
             let Ok(KeyState::Causal(siblings)) = codec::state(&record) else { continue };
-            for (dot, version) in
-                siblings.iter().filter(|_| is_primary || siblings.seen().within(written.seen()))
-            {
+            for (dot, version) in siblings.iter() {
                 documents.extend(version.content.value().and_then(|value| Document::decode(value)));
                 writes.join(&writes_of(*dot, version));
             }
@@ -462,7 +450,7 @@ impl World {
                 *dot,
                 document.clone(),
                 lineage.clone(),
-                &self.stored_at(node, key, siblings),
+                &self.stored_at(node, key),
             );
             let ledger = &mut self.history.ledger;
             if let Some(edit) = stored.edit
