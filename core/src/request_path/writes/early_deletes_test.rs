@@ -65,6 +65,20 @@ fn successor_erases_no_edit_that_its_delete_has_missed() {
 }
 
 #[test]
+fn successor_precedes_a_retried_edit_that_its_delete_has_missed() {
+    check(merge_at_write(), "ben=1 cy=1", |scene, [a, b, c]| {
+        let mut ada = scene.split_at("id=1");
+        let put = scene.edit(&ada, "ben=1");
+        scene.send(a, &put);
+        scene.retry(c, &put);
+        scene.save(a, &mut ada, "tea=1");
+        scene.save(b, &mut ada, "jam=1");
+        scene.delete(b);
+        scene.update(b, "cy=1");
+    });
+}
+
+#[test]
 fn second_delete_erases_no_edit_that_the_first_has_missed() {
     check(merge_at_write(), "ben=1 cy=1", |scene, [a, b, _]| {
         let mut cy = delete_half_of_a_version(scene, a, b);

@@ -64,18 +64,23 @@ impl Step<'_> {
         DotSet::single(self.dot(), self.from.counter)
     }
 
-    /// Returns whether this step follows the first edit of `other`.
-    fn has_seen(&self, other: &Step) -> bool {
-        if self.run.kind == RunKind::Successor && self.run.first.actor != other.run.first.actor {
+    /// Returns whether this step follows a write of `last`'s actor that is above the counter `after`, and at most `last`.
+    fn follows(&self, after: u64, last: Dot) -> bool {
+        if self.run.kind == RunKind::Successor && self.run.first.actor != last.actor {
             // Its delete may have removed an actor's edit without the earlier ones.
-            return !self.run.seen.intersection(&other.span()).is_empty();
+            return !self.run.seen.intersection(&DotSet::single(last, after)).is_empty();
         }
-        self.run.last_seen(self.from.counter, other.run.first.actor) > other.from.counter
+        self.run.last_seen(self.from.counter, last.actor) > after
     }
 
-    /// Returns whether this step follows one of these writes.
-    pub(super) fn has_seen_any(&self, dots: &[Dot]) -> bool {
-        dots.iter().any(|dot| self.run.last_seen(self.from.counter, dot.actor) >= dot.counter)
+    /// Returns whether this step follows the first edit of `other`.
+    fn has_seen(&self, other: &Step) -> bool {
+        self.follows(other.from.counter, other.dot())
+    }
+
+    /// Returns whether this step follows one of an actor's `writes`, which ascend, or a write between them.
+    pub(super) fn has_seen_any(&self, writes: &[Dot]) -> bool {
+        writes.first().zip(writes.last()).is_some_and(|(first, last)| self.follows(first.counter - 1, *last))
     }
 
     fn is_one_edit(&self) -> bool {
@@ -212,9 +217,9 @@ struct Sorter<'a, 's> {
     is_done: Vec<bool>,
     /// For each lane, the indexes of its remaining steps. The next is last.
     lanes: Vec<Vec<usize>>,
-    /// For each actor, the counters and steps of its abandoned attempts, and the steps that count instead. The first is
+    /// For each actor, the dots and steps of its abandoned attempts, and the steps that count instead. The first is
     /// last.
-    abandoned: BTreeMap<ActorId, Vec<(u64, Step<'a>, usize)>>,
+    abandoned: BTreeMap<ActorId, Vec<(Dot, Step<'a>, usize)>>,
     /// The steps in whose place an abandoned attempt has counted.
     displaced: Vec<Dot>,
     /// For each step, the skipped ones whose place it takes.
@@ -234,7 +239,7 @@ impl<'a, 's> Sorter<'a, 's> {
         for step in skipped {
             for Attempt { dot, id, .. } in step.attempts {
                 let Some(winner) = by_id.get(id).copied() else { continue };
-                abandoned.entry(dot.actor).or_default().push((dot.counter, *step, winner));
+                abandoned.entry(dot.actor).or_default().push((*dot, *step, winner));
                 replaced.entry(winner).or_default().push(*step);
             }
         }
@@ -265,7 +270,8 @@ impl<'a, 's> Sorter<'a, 's> {
         let step = &self.steps[index];
         self.abandoned.iter().find_map(|(actor, attempts)| {
             let last_seen = step.run.last_seen(step.from.counter, *actor);
-            let mut seen = attempts.iter().rev().take_while(|(counter, ..)| *counter <= last_seen);
+            let candidates = attempts.iter().rev().take_while(|(dot, ..)| dot.counter <= last_seen);
+            let mut seen = candidates.filter(|(dot, ..)| step.has_seen_any(&[*dot]));
             let (_, attempt, winner) =
                 seen.find(|(.., winner)| *winner != index && !self.is_done[*winner])?;
             Some((*attempt, *winner))

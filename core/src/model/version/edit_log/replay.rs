@@ -122,11 +122,11 @@ impl EditLog {
     /// Plans the replay of the first `count` steps. The key has `known` writes.
     fn plan(&self, order: &Order, count: usize, known: &DotSet, combined: Combined) -> Plan {
         let skipped = order.known(count);
-        let first_abandoned = order.abandoned.chunk_by(|one, next| one.actor == next.actor);
-        let first_abandoned = Vec::from_iter(first_abandoned.map(|dots| dots[0]));
+        let abandoned = Vec::from_iter(order.abandoned.chunk_by(|one, next| one.actor == next.actor));
         // Without an abandoned attempt, a value that it has replaced is there again. Edits that cancel out would leave it.
         let combines = |step: &Step| {
-            combined == Combined::All || (step.run.kind.is_complete() && !step.has_seen_any(&first_abandoned))
+            combined == Combined::All
+                || (step.run.kind.is_complete() && !abandoned.iter().any(|dots| step.has_seen_any(dots)))
         };
         let mut start = match (&order.steps[..skipped], &self.checkpoint) {
             ([.., Placed { step, result: Some(value), .. }], _) => Some((step.dot(), *value)),
