@@ -83,6 +83,16 @@ fn what_is_kept_of_a_key_is_joined_for_whoever_asks() {
 }
 
 #[test]
+fn a_hint_for_a_former_primary_is_joined_too() {
+    let (mut hints, mut alone, target, _) = fallback();
+    let (former, record) = (NodeId(9), codec::record(&Fixture::state()));
+    alone.step(|ctx, _| drop(hints.keep(ctx, &target, &[former], Some(&record))));
+    let effects = alone.step(|ctx, place| hints.gather(ctx, place, &target, Recipient::Read(OpId(7))));
+    let hint = storage_key::hint(former, &target.storage_key);
+    assert!(effects.iter().any(|it| matches!(it, Effect::Read { key, .. } if *key == hint)), "{effects:?}");
+}
+
+#[test]
 fn a_busy_node_replays_a_large_backlog_faster() {
     let mut alone = Fixture::new(1, 3);
     alone.node_services.client_work.note(alone.now);

@@ -1,9 +1,9 @@
-//! A fallback replica's state of a key, which is the join of the hints that it stores for the key's
+//! A fallback replica's state of a key, which is the join of the hints that it stores for the key's current and former
 //! primaries.
 //!
 //! The result goes to a read that this node coordinates, to a peer's read, or to an active key.
 
-use super::{Action, Hints, Task, record};
+use super::{Action, HintId, Hints, Task, record};
 use crate::base::id::{NodeId, OpId};
 use crate::cluster::placement::Placement;
 use crate::model::storage_key;
@@ -56,9 +56,12 @@ impl Hints {
         {
             return self.actions.push(Action::Gathered(wanted, Ok(loaded)));
         }
-        let left = primaries.len();
+        let id = HintId::of(&object);
+        let former = self.stores.iter().filter(|(node, store)| !primaries.contains(node) && store.holds(id));
+        let targets = Vec::from_iter(primaries.iter().chain(former.map(|(node, _)| node)).copied());
+        let left = targets.len();
         self.gathers.insert(gather, Gather { left, state, failed: None, wanted, object });
-        for &primary in primaries.iter() {
+        for primary in targets {
             let ticket = self.tasks.ticket(ctx, Task::Part(gather));
             ctx.effects.push(Effect::Read { ticket, key: storage_key::hint(primary, &target.storage_key) });
         }
