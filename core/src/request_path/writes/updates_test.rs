@@ -96,6 +96,25 @@ fn an_update_without_a_majority_leaves_nothing() {
 }
 
 #[test]
+fn an_update_does_not_overtake_an_edit_in_its_base() {
+    check(merge_at_write(), "b=1 n=1", |scene, [a, b, _]| {
+        scene.split_at("n=0");
+        scene.update(a, "b=1");
+        let read = scene.read(a);
+        scene.cluster.blocked_links.clear();
+        scene.cut_off(a);
+        scene.cluster.link(b, 3 - a - b, true);
+        scene.cluster.run();
+        let update = increment(scene, &read, ADA, First);
+        let result = send(scene, b, update);
+        assert!(matches!(result, Err(Problem::Changed { .. })), "{result:?}");
+        let read = scene.read(b);
+        let update = increment(scene, &read, BEN, First);
+        send(scene, b, update).unwrap();
+    });
+}
+
+#[test]
 fn a_rerun_replaces_the_abandoned_attempt() {
     for others in [1, 10] {
         check_unfinalized(merge_at_write(), &format!("n={}", others + 1), |scene, [a, b, _]| {

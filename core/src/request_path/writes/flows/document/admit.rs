@@ -60,8 +60,12 @@ impl Document {
         }
         if is_behind && !self.are_missing_lost(cx.ctx, cx.cluster_view, cx.write) {
             let collected = cx.cluster_view.gc_markers.collected_dots(&cx.write.target.storage_key);
-            cx.write.logged.get_or_insert_default().unarrived =
-                edits.minus(&known).minus(&collected.unwrap_or_default());
+            let unarrived = edits.minus(&known).minus(&collected.unwrap_or_default());
+            let lacks_base = !unarrived.is_empty() && !cx.write.is_up_to_date(siblings);
+            if is_checked && lacks_base && cx.write.edits_one_value() {
+                return Err(cx.write.changed(cx.cluster_view, state, cx.wall()));
+            }
+            cx.write.logged.get_or_insert_default().unarrived = unarrived;
         }
         let wall = cx.wall();
         let mut log = siblings.edit_log(wall);
@@ -149,8 +153,8 @@ fn awaited_attempts(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>
 
 /// Returns the read that fetches what this node lacks, if the put needs one.
 fn catch_up(cx: &FlowContext, is_behind: bool) -> Option<Read> {
-    // A patch must edit the latest value. A base alone does not say which writes it has.
-    if !(is_behind || cx.write.is_patch() || cx.write.has_only_base()) {
+    // A patch must edit the latest value, which a round has. A base alone does not say which writes it has.
+    if !(is_behind || (cx.write.is_patch() && cx.write.checked.is_none()) || cx.write.has_only_base()) {
         return None;
     }
     let read = Read::of_quorum(cx.write, cx.write.early_deadline(cx.ctx));
@@ -169,10 +173,13 @@ fn search(cx: &FlowContext, writes: DotSet) -> Read {
 impl Write {
     /// Returns whether the put's base stands in for its context.
     fn has_only_base(&self) -> bool {
-        self.context.as_ref().is_some_and(|context| {
-            let has_value = context.parent.as_ref().is_some_and(|it| matches!(it.shown, Shown::Value(_)));
-            has_value && context.edits().is_empty()
-        })
+        self.edits_one_value() && self.context.as_ref().is_some_and(|context| context.edits().is_empty())
+    }
+
+    /// Returns whether the client had a document, and neither siblings nor a missing key.
+    fn edits_one_value(&self) -> bool {
+        let parent = self.context.as_ref().and_then(|context| context.parent.as_ref());
+        parent.is_some_and(|parent| matches!(parent.shown, Shown::Value(_)))
     }
 
     /// Returns whether this is a put whose client had exactly the stored version, which is the usual case.

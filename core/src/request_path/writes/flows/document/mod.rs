@@ -81,7 +81,7 @@ impl Document {
             has_read_quorum: false,
             has_sought_session: false,
             awaited_session: None,
-            stage: Stage::Admitting { has_read: write.condition.is_some() || write.checked.is_some() },
+            stage: Stage::Admitting { has_read: write.condition.is_some() && write.checked.is_none() },
         }
     }
 
