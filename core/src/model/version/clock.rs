@@ -176,6 +176,13 @@ impl DotSet {
         self.minus(&DotSet::single(Dot { counter: u64::MAX, ..dot }, dot.counter - 1))
     }
 
+    /// Returns the dots that are above all of their actors' dots in `other`.
+    pub(crate) fn after(&self, other: &DotSet) -> DotSet {
+        let earlier =
+            other.spans.iter().map(|span| DotSet::single(Dot { actor: span.actor, counter: span.upto }, 0));
+        earlier.fold(self.clone(), |later, earlier| later.minus(&earlier))
+    }
+
     /// Returns the number of distinct actors.
     pub fn actors(&self) -> usize {
         let first = |index: &usize| *index == 0 || self.spans[index - 1].actor != self.spans[*index].actor;

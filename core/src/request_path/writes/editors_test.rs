@@ -281,6 +281,63 @@ fn resend_overwrites_no_edit_that_builds_on_its_first_attempt() {
 }
 
 #[test]
+fn resend_overwrites_no_edit_that_has_overtaken_another_editor() {
+    check(merge_at_write(), "ben=2 id=1 tea=2", |scene, [a, b, _]| {
+        let mut ada = scene.split_at("id=1");
+        let mut ben = ada.clone();
+        scene.update(a, "id=2");
+        scene.save(a, &mut ben, "ben=1");
+        scene.update(a, "id=1");
+        let resend = scene.edit(&ada, "tea=1");
+        scene.save(a, &mut ada, "tea=1");
+        scene.save(b, &mut ben, "ben=2");
+        scene.save(b, &mut ada, "tea=2");
+        scene.send(b, &resend);
+        assert_eq!(scene.read(b).document, "ben=2 id=1 tea=2");
+    });
+}
+
+/// Has two clients build on Ada's two puts at `a`, and save at `b`. Returns those puts.
+fn overtake_two_puts(scene: &mut Scene, a: usize, b: usize) -> [Operation; 2] {
+    let ada = scene.split_at("id=1");
+    let puts = ["tea=1", "ben=1"].map(|change| scene.edit(&ada, change));
+    let [mut cy, mut dan] = [0, 1].map(|index| {
+        scene.send(a, &puts[index]);
+        scene.read(a)
+    });
+    scene.save(b, &mut dan, "ben=2");
+    scene.save(b, &mut cy, "tea=");
+    puts
+}
+
+#[test]
+fn first_attempt_corrects_a_join_that_was_made_without_it() {
+    for is_marked in [false, true] {
+        check(merge_at_write(), "ben=2 eve=1 id=1", |scene, [a, b, _]| {
+            for put in overtake_two_puts(scene, a, b) {
+                scene.attempt(b, &put, is_marked.then_some(50));
+            }
+            scene.update(b, "eve=1");
+        });
+    }
+}
+
+#[test]
+fn first_attempt_corrects_the_join_of_two_other_sides() {
+    check(merge_at_write(), "eve=1 id=1 jam=1", |scene, [a, b, c]| {
+        let mut ada = scene.split_at("id=1");
+        scene.save(a, &mut ada, "jam=1");
+        let put = scene.edit(&ada, "tea=1");
+        scene.send(a, &put);
+        let mut cy = scene.read(a);
+        scene.save(b, &mut cy, "tea=");
+        scene.retry(c, &put);
+        scene.deliver(c, b);
+        scene.update(b, "eve=1");
+    });
+}
+
+#[test]
 fn old_puts_stay_writable_while_an_edit_is_missing() {
     let scene = &mut Scene::new(&merge_at_write());
     let old = scene.split_at("id=1");

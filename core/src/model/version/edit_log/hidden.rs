@@ -16,7 +16,9 @@ impl Siblings {
         let parts = || versions.iter().map(|version| Part::of(version, None));
         let log = EditLog::union(parts().collect());
         let spans = Vec::from_iter(log.steps().skipped.iter().map(|step| step.span()));
-        let unneeded = DotSet::union(spans.iter().chain([&log.deleted]));
+        let decisive = if spans.is_empty() { DotSet::new() } else { log.order().decisive };
+        let unneeded =
+            DotSet::union([&DotSet::union(spans.iter()).minus(&decisive), &log.deleted].into_iter());
 
         let remaining = Vec::from_iter(parts().map(|part| (part.log.contained(), part)));
         let mut order = Vec::from_iter(0..versions.len());

@@ -53,6 +53,8 @@ pub(super) struct Order<'a> {
     pub(super) doubts: Vec<Dot>,
     /// The attempts that do not count in their own place, in dot order.
     pub(super) abandoned: Vec<Dot>,
+    /// The abandoned attempts whose arrival has changed the order, so that results from before it are out of date.
+    pub(super) decisive: DotSet,
 }
 
 impl Step<'_> {
@@ -186,8 +188,13 @@ impl EditLog {
         let mut sorter = Sorter::new(&counted, &skipped);
         let mut tips = self.checkpoint.as_ref().map(|it| it.tips.clone()).unwrap_or_default();
         let mut steps = Vec::with_capacity(counted.len());
+        let mut decisive = DotSet::new();
         while let Some((step, is_in_place)) = sorter.next() {
             let run = step.run;
+            if let Some(attempt) = sorter.decisive.take() {
+                tips.join(&DotSet::only(attempt.dot()));
+                decisive.join(&attempt.span());
+            }
             if step.from.counter >= run.first.counter {
                 tips = tips.minus(&run.span(step.from.counter));
             }
@@ -207,7 +214,7 @@ impl EditLog {
         assert_eq!(steps.len(), counted.len(), "every step that counts is replayed once");
         let mut abandoned = Vec::from_iter(skipped.iter().map(Step::dot).chain(sorter.displaced));
         abandoned.sort_unstable();
-        Order { steps, doubts, abandoned }
+        Order { steps, doubts, abandoned, decisive }
     }
 }
 
@@ -224,6 +231,8 @@ struct Sorter<'a, 's> {
     displaced: Vec<Dot>,
     /// For each step, the skipped ones whose place it takes.
     replaced: BTreeMap<usize, Vec<Step<'a>>>,
+    /// The abandoned attempt without which an edit that has overtaken it would have come next.
+    decisive: Option<Step<'a>>,
 }
 
 impl<'a, 's> Sorter<'a, 's> {
@@ -253,6 +262,7 @@ impl<'a, 's> Sorter<'a, 's> {
             abandoned,
             displaced: Vec::new(),
             replaced,
+            decisive: None,
         }
     }
 
@@ -293,6 +303,13 @@ impl<'a, 's> Sorter<'a, 's> {
         };
         let mut index = self.heads().min_by_key(urgency)?;
         let (mut step, is_early) = (self.steps[index], urgency(&index).2);
+        if !self.abandoned.is_empty() {
+            let first = self
+                .heads()
+                .min_by_key(|it| (self.waits(*it, &self.steps[*it]), self.steps[*it].priority()))?;
+            let has_overtaken = !self.steps[first].run.kind.is_complete();
+            self.decisive = self.awaited_attempt(first).filter(|_| has_overtaken).map(|(attempt, _)| attempt);
+        }
         if let Some((attempt, winner)) = self.awaited_attempt(index)
             && attempt.is_one_edit()
             && self.steps[winner].is_one_edit()

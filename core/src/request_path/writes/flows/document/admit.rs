@@ -148,7 +148,14 @@ fn awaited_attempts(cx: &FlowContext, siblings: &Siblings, log: Option<&EditLog>
         None if write.is_retry() && !write.is_connected(cx.ctx, cx.cluster_view) => siblings.awaited(),
         _ => DotSet::new(),
     };
-    if write.is_rerun() { awaited } else { awaited.minus(edits) }
+    if write.is_rerun() {
+        awaited
+    } else if write.edits_one_value() {
+        // Every attempt came after the writes that its client had seen. A creation's context may have gained later ones.
+        awaited.after(edits)
+    } else {
+        awaited.minus(edits)
+    }
 }
 
 /// Returns the read that fetches what this node lacks, if the put needs one.
