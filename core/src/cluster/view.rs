@@ -70,7 +70,9 @@ pub(crate) enum ViewStep {
 pub(crate) fn canonical_siblings(siblings: &Siblings) -> Vec<SiblingView> {
     let mut shown: Vec<SiblingView> = Vec::with_capacity(siblings.len());
     let mut places: Vec<usize> = Vec::with_capacity(siblings.len());
-    for ((dot, version), (place, first)) in siblings.iter().zip(siblings.firsts().into_iter().enumerate()) {
+    for ((dot, version), (place, first)) in
+        siblings.iter().zip(siblings.shown_firsts().into_iter().enumerate())
+    {
         let content = version.content.value();
         match (first < place).then(|| places[first]) {
             Some(earlier) => {

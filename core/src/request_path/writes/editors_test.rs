@@ -239,6 +239,20 @@ fn editor_goes_on_from_a_repeated_blind_put() {
 }
 
 #[test]
+fn blind_put_is_recognized_after_it_was_settled() {
+    check(merge_at_write(), "ada=1 id=1 n=200", |scene, [a, b, _]| {
+        scene.split_at("id=1");
+        scene.heal();
+        let blind = scene.put("tea=1", Basis::Blind, None, None);
+        scene.send(a, &blind);
+        scene.update(a, "tea=");
+        scene.count(a, "n", 200);
+        let mut ada = Editor { document: "tea=1".into(), context: scene.attempt(b, &blind, Some(1_000)) };
+        scene.save(b, &mut ada, "ada=1");
+    });
+}
+
+#[test]
 fn resolution_of_a_carried_edit_stays_a_sibling() {
     let scene = &mut Scene::new(&merge_at_write());
     scene.set_links(false);
@@ -294,46 +308,6 @@ fn resend_overwrites_no_edit_that_has_overtaken_another_editor() {
         scene.save(b, &mut ada, "tea=2");
         scene.send(b, &resend);
         assert_eq!(scene.read(b).document, "ben=2 id=1 tea=2");
-    });
-}
-
-/// Has two clients build on Ada's two puts at `a`, and save at `b`. Returns those puts.
-fn overtake_two_puts(scene: &mut Scene, a: usize, b: usize) -> [Operation; 2] {
-    let ada = scene.split_at("id=1");
-    let puts = ["tea=1", "ben=1"].map(|change| scene.edit(&ada, change));
-    let [mut cy, mut dan] = [0, 1].map(|index| {
-        scene.send(a, &puts[index]);
-        scene.read(a)
-    });
-    scene.save(b, &mut dan, "ben=2");
-    scene.save(b, &mut cy, "tea=");
-    puts
-}
-
-#[test]
-fn first_attempt_corrects_a_join_that_was_made_without_it() {
-    for is_marked in [false, true] {
-        check(merge_at_write(), "ben=2 eve=1 id=1", |scene, [a, b, _]| {
-            for put in overtake_two_puts(scene, a, b) {
-                scene.attempt(b, &put, is_marked.then_some(50));
-            }
-            scene.update(b, "eve=1");
-        });
-    }
-}
-
-#[test]
-fn first_attempt_corrects_the_join_of_two_other_sides() {
-    check(merge_at_write(), "eve=1 id=1 jam=1", |scene, [a, b, c]| {
-        let mut ada = scene.split_at("id=1");
-        scene.save(a, &mut ada, "jam=1");
-        let put = scene.edit(&ada, "tea=1");
-        scene.send(a, &put);
-        let mut cy = scene.read(a);
-        scene.save(b, &mut cy, "tea=");
-        scene.retry(c, &put);
-        scene.deliver(c, b);
-        scene.update(b, "eve=1");
     });
 }
 

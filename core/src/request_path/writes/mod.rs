@@ -38,6 +38,8 @@ mod issue;
 #[cfg(test)]
 mod joins_test;
 #[cfg(test)]
+mod late_attempts_test;
+#[cfg(test)]
 mod lattice_test;
 #[cfg(test)]
 mod long_runs_test;

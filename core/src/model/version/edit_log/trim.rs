@@ -114,6 +114,10 @@ impl EditLog {
         };
         let (mut dots, awaited) = (order.dots(count), self.awaited());
         dots.join(&former.unwrap_or_default());
+        // An abandoned attempt can be a tip, but a checkpoint stands only for writes that it contains.
+        if !tips.within(&dots) {
+            return false;
+        }
         let later = Vec::from_iter(order.steps[count..].iter().map(|placed| placed.tips.clone()));
         self.snapshots.retain(|snapshot| later.contains(&snapshot.tips));
         self.checkpoint = Some(Checkpoint { dots, tips, awaited, edit: None, stamp: now, value });

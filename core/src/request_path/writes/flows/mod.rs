@@ -226,6 +226,10 @@ impl Flow {
         applied_write: &mut AppliedWrite,
     ) {
         match self {
+            // The document may have absorbed the earlier attempt of a blind put, like any other put.
+            Flow::Plain if cx.write.repeats_logged_put(state) => {
+                Document::new(cx.write).prepare_reply(cx, state, applied_write)
+            }
             Flow::Plain => plain::prepare_reply(cx, state, applied_write),
             Flow::Document(document) => document.prepare_reply(cx, state, applied_write),
             Flow::Lattice(_) => lattice::prepare_reply(cx, state, applied_write),

@@ -240,13 +240,12 @@ pub(super) fn prepare_reply(cx: &FlowContext, state: &KeyState, applied_write: &
             .if_ancestors(|| {
                 written_earlier(siblings, earlier.dot)
                     .or_else(|| deleted_earlier(cx.write, siblings, earlier))
-                    .or_else(|| merged_since(cx.write, siblings, earlier.dot))
             })
             .flatten();
     }
-    let own = siblings.iter().find(|(dot, version)| *dot == applied_write.issued.dot && version.is_delete());
-    if let Some(log) = own.and_then(|(_, delete)| delete.log.as_ref()) {
-        // The client's next creation must replace all that was deleted, as after a read.
+    let own = siblings.iter().find(|(dot, _)| *dot == applied_write.issued.dot);
+    if let Some(log) = own.and_then(|(_, version)| version.log.as_ref()) {
+        // The client's next write must replace all that this version stands for, as after a read.
         let seen = DotSet::union([&applied_write.seen, &log.dots].into_iter());
         if seen.spans().len() <= DOCUMENT_SPANS_MAX {
             applied_write.seen = seen;
@@ -313,13 +312,6 @@ fn deleted_earlier(write: &Write, siblings: &Siblings, earlier: Issued) -> Optio
     lineage.dots.join(&listed.map_or_else(|| DotSet::only(earlier.dot), |listed| listed.span()));
     let lineage = lineage.for_client(write.target.entry.settings.merge_at_write);
     Some(Box::new(Parent { lineage, shown: Shown::Nothing }))
-}
-
-/// Like [`written_earlier`], for a blind put that a document has absorbed. It was stored as it was sent.
-fn merged_since(write: &Write, siblings: &Siblings, dot: Dot) -> Option<Box<Parent>> {
-    let (Change::Put { value, .. }, None) = (&write.change, &write.context) else { return None };
-    let parent = || Box::new(Parent { lineage: Lineage::unknown(dot), shown: Shown::of(Some(value)) });
-    (siblings.has_edit_log() && !write.is_patch()).then(parent)
 }
 
 /// Rejects a write that would exceed a key's sibling or size limit (R12). A write that covers no live sibling

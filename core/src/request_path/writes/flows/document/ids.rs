@@ -5,7 +5,7 @@ use crate::base::id::Millis;
 use crate::model::request::{Basis, Operation, Problem, Request};
 use crate::model::version::edit_log::EditLog;
 use crate::model::version::{Context, EditId, KeyState, Parent, Shown};
-use crate::request_path::attempt::of_sibling;
+use crate::request_path::attempt::{find_edit, of_sibling};
 use crate::runtime::draft::Issued;
 
 impl Write {
@@ -87,9 +87,16 @@ impl Write {
         let log = siblings.edit_log(wall);
         match log.dot_of(edit) {
             Some(dot) => Ok(Some(of_sibling(dot, state.stamp()))),
+            None if !log.has(edit) => Ok(None),
             // The reply's context would have to name its dot.
-            None if log.has(edit) => Err(self.first_attempt_unknown()),
-            None => Ok(None),
+            None if matches!(self.change, Change::Delete { .. }) => Err(self.first_attempt_unknown()),
+            None => Ok(find_edit(edit, siblings, wall)),
         }
+    }
+
+    /// Returns whether this is a put whose earlier attempt was found in a document with an edit log.
+    pub(in crate::request_path::writes) fn repeats_logged_put(&self, state: &KeyState) -> bool {
+        let has_log = matches!(state, KeyState::Causal(siblings) if siblings.has_edit_log());
+        self.earlier.is_some() && has_log && matches!(self.change, Change::Put { receipt: None, .. })
     }
 }

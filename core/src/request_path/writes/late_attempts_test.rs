@@ -1,0 +1,79 @@
+//! Scenario tests of a document's first attempt that arrives after its retry was joined with edits that build on it.
+
+use super::document_scene_test::*;
+use crate::model::request::Operation;
+
+/// Has two clients build on Ada's two puts at `a`, and save at `b`. Returns those puts.
+fn overtake_two_puts(scene: &mut Scene, a: usize, b: usize) -> [Operation; 2] {
+    let ada = scene.split_at("id=1");
+    let puts = ["tea=1", "ben=1"].map(|change| scene.edit(&ada, change));
+    let [mut cy, mut dan] = [0, 1].map(|index| {
+        scene.send(a, &puts[index]);
+        scene.read(a)
+    });
+    scene.save(b, &mut dan, "ben=2");
+    scene.save(b, &mut cy, "tea=");
+    puts
+}
+
+#[test]
+fn first_attempt_corrects_a_join_that_was_made_without_it() {
+    for is_marked in [false, true] {
+        check(merge_at_write(), "ben=2 eve=1 id=1", |scene, [a, b, _]| {
+            for put in overtake_two_puts(scene, a, b) {
+                scene.attempt(b, &put, is_marked.then_some(50));
+            }
+            scene.update(b, "eve=1");
+        });
+    }
+}
+
+/// Has Cy remove on `b` the tea that Ada has added on `a`. Ada's retry on `c` then reaches `b`, which shows the tea again.
+fn join_without_first_attempt(scene: &mut Scene, [a, b, c]: [usize; 3]) {
+    let mut ada = scene.split_at("id=1");
+    scene.save(a, &mut ada, "jam=1");
+    scene.deliver(a, b);
+    let put = scene.edit(&ada, "tea=1");
+    scene.send(a, &put);
+    let mut cy = scene.read(a);
+    scene.save(b, &mut cy, "tea=");
+    scene.retry(c, &put);
+    scene.deliver(c, b);
+}
+
+#[test]
+fn first_attempt_corrects_the_join_of_two_other_sides() {
+    check(merge_at_write(), "eve=1 id=1 jam=1", |scene, order @ [_, b, _]| {
+        join_without_first_attempt(scene, order);
+        scene.update(b, "eve=1");
+    });
+}
+
+#[test]
+fn first_attempt_corrects_a_join_that_equals_its_value() {
+    check(merge_at_write(), "id=1 jam=1", |scene, order @ [_, b, _]| {
+        join_without_first_attempt(scene, order);
+        scene.update(b, "eve=1");
+        scene.update(b, "eve=");
+    });
+}
+
+#[test]
+fn first_attempt_does_not_outlast_its_document() {
+    check(merge_at_write(), GONE, |scene, order @ [_, b, _]| {
+        join_without_first_attempt(scene, order);
+        let eve = scene.read(b);
+        scene.save_for(b, &eve, "eve=1", 2_000);
+        scene.cluster.run_for(3_000);
+    });
+}
+
+#[test]
+fn corrected_join_outlasts_new_checkpoints() {
+    check(merge_at_write(), "id=1 jam=1 n=60", |scene, order @ [_, b, _]| {
+        join_without_first_attempt(scene, order);
+        scene.count(b, "n", 30);
+        scene.heal();
+        scene.count(b, "n", 60);
+    });
+}
