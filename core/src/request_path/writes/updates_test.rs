@@ -115,6 +115,25 @@ fn an_update_does_not_overtake_an_edit_in_its_base() {
 }
 
 #[test]
+fn a_late_retry_of_a_delete_does_not_cover_the_next_document() {
+    let scene = &mut Scene::new(&merge_at_write());
+    let read = scene.split_at("n=0");
+    scene.heal();
+    let delete = Operation::Delete { basis: Basis::Unchanged(read.context), request_id: ADA };
+    scene.send(0, &delete);
+    for index in 0..200 {
+        let read = scene.read(0);
+        let update = increment(scene, &read, RequestId([index + 10; 16]), First);
+        send(scene, 0, update).unwrap();
+        scene.cluster.advance(600);
+    }
+    let request = Request::strict("k".into(), scene.cluster.key.clone(), Level::One, delete);
+    let result = send(scene, 1, Request { retry_of_ms_ago: Some(125_000), ..request });
+    assert!(matches!(result, Err(Problem::Uncertain { .. })), "{result:?}");
+    assert_eq!(scene.heal(), "n=200");
+}
+
+#[test]
 fn a_rerun_replaces_the_abandoned_attempt() {
     for others in [1, 10] {
         check_unfinalized(merge_at_write(), &format!("n={}", others + 1), |scene, [a, b, _]| {

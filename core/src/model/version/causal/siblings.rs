@@ -72,7 +72,7 @@ impl Siblings {
         if self.versions.len() <= 1 {
             return self.versions.iter().filter(|(_, version)| !version.is_expired(now)).count();
         }
-        let (firsts, redundant) = (self.shown_firsts(), self.redundant_dots());
+        let (firsts, redundant) = (self.firsts(), self.redundant_dots());
         let is_shown = |(dot, version): &(Dot, Version)| !version.is_expired(now) && !redundant.contains(dot);
         let live = firsts.iter().zip(&self.versions).filter(|(_, entry)| is_shown(entry));
         live.map(|(first, _)| first).collect::<BTreeSet<_>>().len()

@@ -5,7 +5,7 @@
 
 use super::EditLog;
 use super::union::Part;
-use crate::base::id::{Dot, Millis};
+use crate::base::id::Dot;
 use crate::model::version::{DotSet, Siblings, Version};
 
 impl Siblings {
@@ -17,7 +17,6 @@ impl Siblings {
         let log = EditLog::union(parts().collect());
         let spans = Vec::from_iter(log.steps().skipped.iter().map(|step| step.span()));
         let unneeded = DotSet::union(spans.iter().chain([&log.deleted]));
-        let decisive = if spans.is_empty() { DotSet::new() } else { log.order().decisive };
 
         let remaining = Vec::from_iter(parts().map(|part| (part.log.contained(), part)));
         let mut order = Vec::from_iter(0..versions.len());
@@ -29,30 +28,12 @@ impl Siblings {
                 .iter()
                 .zip(&versions)
                 .filter(|(_, (dot, _))| *dot != versions[index].0 && !hidden.contains(dot));
-            let (others, other_versions): (Vec<_>, Vec<&(Dot, Version)>) = others.unzip();
-            // A decisive attempt must cause a new join, unless it would then outlast the edits that count.
-            let ends_at = |(_, version): &(Dot, Version)| version.expires_at.unwrap_or(Millis(u64::MAX));
-            let is_outlasted = other_versions
-                .iter()
-                .any(|other| !other.1.is_delete() && ends_at(other) >= ends_at(versions[index]));
-            let unneeded = if is_outlasted { unneeded.minus(&decisive) } else { unneeded.clone() };
+            let others = Vec::from_iter(others.map(|(other, _)| other));
             if adds_nothing(versions[index], &remaining[index].1, &others, &log, &unneeded) {
                 hidden.push(versions[index].0);
             }
         }
         hidden
-    }
-
-    /// Returns, for each version, the index of the first one that readers cannot tell from it. Equal values stay apart if
-    /// an attempt has changed the order of their edits, because their join may then be another value.
-    pub(crate) fn shown_firsts(&self) -> Vec<usize> {
-        let firsts = self.firsts();
-        let has_equal = firsts.iter().enumerate().any(|(index, first)| *first < index);
-        let log = || EditLog::union(self.with_edits().map(|version| Part::of(version, None)).collect());
-        if has_equal && self.has_edit_log() && !log().order().decisive.is_empty() {
-            return Vec::from_iter(0..firsts.len());
-        }
-        firsts
     }
 }
 

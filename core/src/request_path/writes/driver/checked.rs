@@ -11,7 +11,7 @@
 use super::{Action, AppliedWrite, Flow, Pending, Write, Writes};
 use crate::base::id::{Dot, Millis, OpId};
 use crate::base::mutant::mutant;
-use crate::model::request::Problem;
+use crate::model::request::{Operation, Problem, Request};
 use crate::model::version::acceptor::{History, PastWrite};
 use crate::model::version::{Ballot, CheckedDots, Consensus, Context, KeyState, SKEW_MS_MAX, Stamp};
 use crate::protocol::event::{Effect, Notice};
@@ -19,6 +19,7 @@ use crate::request_path::admitted::{Evaluated, Evaluation};
 use crate::request_path::attempt::{Found, find_edit, of_sibling};
 use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::writes::change::time_to_live;
 use crate::request_path::writes::{Change, Condition, DotIssuer, ReplyDetails};
 use crate::runtime::draft::{Destination, Draft, Issued};
 use crate::runtime::step::StepContext;
@@ -212,6 +213,7 @@ impl Writes {
         // Only a proposal cancels an earlier one that some replica may still hold.
         batch.must_propose |= write.may_have_proposal();
         let wall = cluster_view.membership.wall_time(ctx.now);
+        write.start_time_to_live(wall);
         match write.admit_to(ctx, cluster_view, batch, wall) {
             Ok(()) if write.earlier.is_some_and(|earlier| write.has_result_for(earlier.dot)) => {
                 batch.must_propose = true
@@ -349,6 +351,17 @@ impl Write {
         self.checked.as_mut().expect("only a checked write has a round")
     }
 
+    /// Counts a put's time to live from its evaluation, so that waiting for rounds does not use it up.
+    fn start_time_to_live(&mut self, wall: Millis) {
+        if let (
+            Change::Put { expires_at, .. },
+            Some(Request { operation: Operation::Put { ttl_ms, .. }, .. }),
+        ) = (&mut self.change, &self.request)
+        {
+            *expires_at = time_to_live(&self.target, *ttl_ms).map(|ttl_ms| wall.after(ttl_ms));
+        }
+    }
+
     /// Returns the dot of a checked write in its current evaluation.
     pub(in crate::request_path::writes) fn checked_dot(&self) -> Option<Dot> {
         let ballot = self.checked.as_ref()?.ballot.expect("a write whose check holds has a ballot");
@@ -483,7 +496,9 @@ impl Write {
         if log.has(edit) {
             // The id of another put's edit is the same if it has the same value and base.
             let own = log.dot_of(edit).map(|dot| of_sibling(dot, state.stamp()));
-            let found = own.or_else(|| find_edit(edit, siblings, wall));
+            // The reply to a delete would cover the version that has its id, which may be a new document.
+            let is_put = matches!(self.change, Change::Put { .. });
+            let found = own.or_else(|| find_edit(edit, siblings, wall).filter(|_| is_put));
             return found.filter(|_| self.has_edit_id_of_request()).map_or(Found::Unknown, Found::Applied);
         }
         let (began_at, forgotten_at) = log.memory();
