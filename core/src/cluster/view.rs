@@ -66,7 +66,7 @@ pub(crate) enum ViewStep {
     CallPlugin(PluginCall),
 }
 
-/// Returns the siblings in dot order. Identical ones appear once, with all of their dots (R1).
+/// Returns the siblings in dot order. Identical ones normally appear once, with all of their dots (R1).
 pub(crate) fn canonical_siblings(siblings: &Siblings) -> Vec<SiblingView> {
     let mut shown: Vec<SiblingView> = Vec::with_capacity(siblings.len());
     let mut places: Vec<usize> = Vec::with_capacity(siblings.len());

@@ -60,8 +60,12 @@ fn first_attempt_corrects_a_join_that_equals_its_value() {
 
 #[test]
 fn first_attempt_does_not_outlast_its_document() {
-    check(merge_at_write(), GONE, |scene, order @ [_, b, _]| {
+    check(merge_at_write(), GONE, |scene, order @ [_, b, c]| {
         join_without_first_attempt(scene, order);
+        let ben = scene.read(c);
+        let put = scene.edit(&ben, "ben=1");
+        scene.send(c, &put);
+        scene.retry(b, &put);
         let eve = scene.read(b);
         scene.save_for(b, &eve, "eve=1", 2_000);
         scene.cluster.run_for(3_000);
@@ -76,4 +80,17 @@ fn corrected_join_outlasts_new_checkpoints() {
         scene.heal();
         scene.count(b, "n", 60);
     });
+}
+
+#[test]
+fn corrected_join_keeps_its_time_to_live() {
+    for order @ [_, b, _] in ORDERS {
+        let scene = &mut Scene::new(&merge_at_write());
+        join_without_first_attempt(scene, order);
+        let eve = scene.read(b);
+        scene.save_for(b, &eve, "eve=1", 5_000);
+        assert_eq!(scene.heal(), "eve=1 id=1 jam=1");
+        scene.cluster.run_for(5_000);
+        assert_eq!(scene.heal(), GONE);
+    }
 }

@@ -7,7 +7,7 @@
 use crate::base::id::{Dot, Millis, RequestId};
 use crate::model::version::causal::done::{DONE_MAX, DONE_USUAL};
 use crate::model::version::{
-    Consensus, Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version,
+    Consensus, Content, Done, DoneSet, DotSet, FIRST_ATTEMPTS, RequestMark, Version, expiry,
 };
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -297,7 +297,22 @@ impl Siblings {
         }
         let unexpired = self.iter().filter(|(_, version)| !version.is_expired(now)).cloned();
         let (hidden, versions) = unexpired.partition(|(dot, _)| redundant.contains(dot));
-        Cow::Owned(Siblings { hidden, ..self.with_versions(versions) })
+        let mut live = Siblings { hidden, ..self.with_versions(versions) };
+        live.show_decisive();
+        Cow::Owned(live)
+    }
+
+    /// Lets the hidden versions take part in a join whose result they change. They expire with the document.
+    fn show_decisive(&mut self) {
+        if self.hidden.is_empty() || self.values().next().is_none() {
+            return;
+        }
+        let (dots, expires_at) =
+            (self.hidden_but_decisive(), expiry::of_resolution(self.iter().map(|(_, it)| it)));
+        for (dot, version) in self.hidden.extract_if(.., |(dot, _)| dots.contains(dot)) {
+            let at = self.versions.partition_point(|(other, _)| *other < dot);
+            self.versions.insert(at, (dot, Version { expires_at, ..version }));
+        }
     }
 
     /// Returns the redundant versions that [`crate::model::version::KeyState::live_at`] has left out. A merge may need their pasts.

@@ -35,6 +35,31 @@ impl Siblings {
         }
         hidden
     }
+
+    /// Returns the hidden versions of a reader's view whose abandoned attempts have changed the order of its edits.
+    pub(in crate::model::version) fn hidden_but_decisive(&self) -> Vec<Dot> {
+        let contained = |version| Part::of(version, None).log.contained();
+        let unknown =
+            self.iter().fold(self.decisive(), |unknown, version| unknown.minus(&contained(version)));
+        let has_one =
+            |version: &_| !unknown.is_empty() && !contained(*version).intersection(&unknown).is_empty();
+        self.hidden().filter(has_one).map(|(dot, _)| *dot).collect()
+    }
+
+    /// Returns, for each version of a reader's view, the index of the first one that counts as the same. Equal values stay
+    /// apart if an attempt has changed the order of their edits, because their join may then be another value.
+    pub(crate) fn shown_firsts(&self) -> Vec<usize> {
+        let firsts = self.firsts();
+        let has_equal = firsts.iter().enumerate().any(|(index, first)| *first < index);
+        if has_equal && !self.decisive().is_empty() { Vec::from_iter(0..firsts.len()) } else { firsts }
+    }
+
+    fn decisive(&self) -> DotSet {
+        if !self.has_edit_log() {
+            return DotSet::new();
+        }
+        EditLog::union(self.with_edits().map(|version| Part::of(version, None)).collect()).order().decisive
+    }
 }
 
 /// Returns whether a version adds nothing to the `others`, each of which comes with the writes that it contains. `all`
