@@ -150,7 +150,7 @@ impl Context {
     pub fn covers_all(token: &Bytes, state: &KeyState) -> Option<bool> {
         let KeyState::Causal(siblings) = state else { return None };
         let seen = Context::unverified(token)?.seen;
-        Some(siblings.visible().all(|entry| siblings.is_seen_in(&seen, entry)))
+        Some(siblings.inputs().all(|entry| siblings.is_seen_in(&seen, entry)))
     }
 
     /// Decodes a token without verifying it.

@@ -1,7 +1,9 @@
 //! Scenario tests of a document's first attempt that arrives after its retry was joined with edits that build on it.
 
 use super::document_scene_test::*;
-use crate::model::request::Operation;
+use crate::model::catalog::Settings;
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem};
+use crate::model::version::KeyState;
 
 /// Has two clients build on Ada's two puts at `a`, and save at `b`. Returns those puts.
 fn overtake_two_puts(scene: &mut Scene, a: usize, b: usize) -> [Operation; 2] {
@@ -93,4 +95,25 @@ fn corrected_join_keeps_its_time_to_live() {
         scene.cluster.run_for(5_000);
         assert_eq!(scene.heal(), GONE);
     }
+}
+
+#[test]
+fn corrected_join_is_stored() {
+    let scene = &mut Scene::new(&Settings { write_back_delay_ms: Some(100), ..merge_at_write() });
+    join_without_first_attempt(scene, [0, 1, 2]);
+    scene.update(1, "eve=1");
+    assert_eq!(scene.heal(), "eve=1 id=1 jam=1");
+    let Some(KeyState::Causal(stored)) = scene.stored(0) else { panic!() };
+    assert_eq!(stored.len(), 1);
+}
+
+#[test]
+fn corrected_join_counts_as_a_change() {
+    let scene = &mut Scene::new(&merge_at_write());
+    join_without_first_attempt(scene, [0, 1, 2]);
+    let eve = scene.read(1);
+    assert_ne!(scene.heal(), eve.document);
+    let delete = Operation::Delete { basis: Basis::Unchanged(eve.context), request_id: scene.request_id() };
+    let outcome = scene.cluster.request(1, Level::One, delete);
+    assert!(matches!(outcome, Outcome::Failed(Problem::Changed { .. })), "{outcome:?}");
 }

@@ -134,6 +134,19 @@ fn a_late_retry_of_a_delete_does_not_cover_the_next_document() {
 }
 
 #[test]
+fn a_late_resend_does_not_cover_an_equal_document() {
+    let scene = &mut Scene::new(&merge_at_write());
+    let ada = scene.split_at("n=0");
+    scene.heal();
+    let [put, resend] = [(); 2].map(|()| scene.edit(&ada, "n=1"));
+    scene.send(0, &put);
+    scene.delete(0);
+    scene.update(0, "n=1");
+    let context = scene.send(1, &resend);
+    scene.refuse_delete(0, Editor { document: "n=1".into(), context });
+}
+
+#[test]
 fn a_rerun_replaces_the_abandoned_attempt() {
     for others in [1, 10] {
         check_unfinalized(merge_at_write(), &format!("n={}", others + 1), |scene, [a, b, _]| {

@@ -302,6 +302,16 @@ impl Siblings {
         Cow::Owned(live)
     }
 
+    /// Returns the versions that a reader's value depends on: the visible ones, and the hidden ones that change their join.
+    pub(crate) fn inputs(&self) -> impl Iterator<Item = &(Dot, Version)> {
+        let mut left_out = self.redundant_dots();
+        if !left_out.is_empty() {
+            let live = self.live_at(Millis(0));
+            left_out.retain(|dot| live.iter().all(|(shown, _)| shown != dot));
+        }
+        self.iter().filter(move |(dot, _)| !left_out.contains(dot))
+    }
+
     /// Lets the hidden versions take part in a join whose result they change. They expire with the document.
     fn show_decisive(&mut self) {
         if self.hidden.is_empty() || self.values().next().is_none() {

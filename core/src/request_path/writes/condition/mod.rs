@@ -45,7 +45,7 @@ impl Condition {
         match (self, state) {
             (Condition::Absent, state) => !state.is_live(now),
             (Condition::Unchanged, KeyState::Causal(siblings)) => {
-                siblings.visible().all(|entry| siblings.is_seen_in(&context.seen, entry))
+                siblings.inputs().all(|entry| siblings.is_seen_in(&context.seen, entry))
             }
             (Condition::Unchanged, KeyState::Lww(register)) => {
                 register.winner.as_ref().is_none_or(|(dot, version)| {

@@ -213,7 +213,9 @@ impl Writes {
         // Only a proposal cancels an earlier one that some replica may still hold.
         batch.must_propose |= write.may_have_proposal();
         let wall = cluster_view.membership.wall_time(ctx.now);
-        write.start_time_to_live(wall);
+        if write.condition == Some(Condition::Absent) {
+            write.start_time_to_live(wall);
+        }
         match write.admit_to(ctx, cluster_view, batch, wall) {
             Ok(()) if write.earlier.is_some_and(|earlier| write.has_result_for(earlier.dot)) => {
                 batch.must_propose = true
@@ -351,7 +353,7 @@ impl Write {
         self.checked.as_mut().expect("only a checked write has a round")
     }
 
-    /// Counts a put's time to live from its evaluation, so that waiting for rounds does not use it up.
+    /// Counts a new value's time to live from its evaluation, so that a claim does not expire while it waits for a round.
     fn start_time_to_live(&mut self, wall: Millis) {
         if let (
             Change::Put { expires_at, .. },

@@ -259,9 +259,9 @@ impl Write {
         else {
             return false;
         };
-        let (known, visible) =
-            (siblings.seen_or_inherited(), Vec::from_iter(siblings.visible().map(|(dot, _)| *dot)));
-        let is_replaced = |input: &Dot| known.contains(*input) && !visible.contains(input);
+        let (known, inputs) =
+            (siblings.seen_or_inherited(), Vec::from_iter(siblings.inputs().map(|(dot, _)| *dot)));
+        let is_replaced = |input: &Dot| known.contains(*input) && !inputs.contains(input);
         let entry = cluster_view.metadata_service.by_id(self.target.entry.id);
         receipt.merged_from.iter().any(is_replaced) || entry.is_none_or(|entry| entry.epoch != receipt.epoch)
     }

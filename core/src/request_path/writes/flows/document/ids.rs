@@ -96,7 +96,8 @@ impl Write {
 
     /// Returns whether this is a put whose earlier attempt was found in a document with an edit log.
     pub(in crate::request_path::writes) fn repeats_logged_put(&self, state: &KeyState) -> bool {
-        let has_log = matches!(state, KeyState::Causal(siblings) if siblings.has_edit_log());
-        self.earlier.is_some() && has_log && matches!(self.change, Change::Put { receipt: None, .. })
+        let (KeyState::Causal(siblings), Some(earlier)) = (state, self.earlier) else { return false };
+        let is_plain = siblings.iter().any(|(dot, version)| *dot == earlier.dot && version.log.is_none());
+        siblings.has_edit_log() && !is_plain && matches!(self.change, Change::Put { receipt: None, .. })
     }
 }
