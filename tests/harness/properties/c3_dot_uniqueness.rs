@@ -7,16 +7,21 @@
 use super::{Check, violated};
 use crate::history::{DotFact, History, KeyIndex, OpIndex};
 use merganser_core::base::id::Dot;
-use merganser_core::model::version::{CheckedDots, KeyState, Version, codec};
+use merganser_core::model::version::{Ballot, CheckedDots, KeyState, Version, codec};
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
     // A checked write that its own round has replaced is in no stored version.
     let live = state.live_dots();
     // While a proposal is open, only that has the history, with further writes that may never take effect.
     let proposal = state.open_proposal().and_then(|proposal| codec::proposal_in(proposal).ok());
+    let checked = CheckedDots::of(&history.keys[key].storage_key);
     for past in proposal.as_ref().unwrap_or(state).consensus().iter().flat_map(|it| &it.history.writes) {
-        let dot = CheckedDots::of(&history.keys[key].storage_key).dot(past.revision);
-        let is_replaced = !live.contains(&dot) && (proposal.is_none() || state.seen().contains(dot));
+        let dot = checked.dot(past.revision);
+        // The span of a later chosen write also covers the dots of a proposal that has lost against it.
+        let was_chosen =
+            |accepted: Ballot| state.seen().contains(dot) && state.seen().last(dot.actor) <= accepted.number;
+        let is_open = proposal.is_some() && !state.consensus().is_some_and(|it| was_chosen(it.accepted));
+        let is_replaced = !live.contains(&dot) && !is_open;
         if let Some(op) = history.op_marked(past.request).filter(|_| is_replaced) {
             history.infer(dot, op, past.stamp());
         }
