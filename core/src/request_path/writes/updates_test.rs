@@ -142,8 +142,10 @@ fn a_late_resend_does_not_cover_an_equal_document() {
     scene.send(0, &put);
     scene.delete(0);
     scene.update(0, "n=1");
-    let context = scene.send(1, &resend);
-    scene.refuse_delete(0, Editor { document: "n=1".into(), context });
+    for _ in 0..2 {
+        let context = scene.send(1, &resend);
+        scene.refuse_delete(0, Editor { document: "n=1".into(), context });
+    }
 }
 
 #[test]

@@ -439,7 +439,13 @@ impl Write {
         checked.map_err(|mut problem| {
             if let (Problem::Changed { is_conclusive, .. }, Some(context)) = (&mut problem, &self.context) {
                 // An attempt that is still on its way fails too, because a replaced version never returns.
-                let is_replaced = is_exact && !Condition::Unchanged.holds(wall, context, state);
+                let is_replaced = is_exact
+                    && match state {
+                        KeyState::Causal(siblings) => {
+                            siblings.visible().any(|it| !siblings.is_seen_in(&context.seen, it))
+                        }
+                        _ => !Condition::Unchanged.holds(wall, context, state),
+                    };
                 // The history lacks an attempt from before the cluster was finalized, and then begins after it.
                 let is_covered = oldest_of(history).is_some_and(|oldest| self.follows(oldest));
                 *is_conclusive = is_replaced && is_covered && self.attempt.is_some_and(|it| it.may_be_retry);

@@ -227,7 +227,7 @@ impl Flow {
     ) {
         match self {
             // The document may have absorbed the earlier attempt of a blind put, like any other put.
-            Flow::Plain if cx.write.repeats_logged_put(state) => {
+            Flow::Plain if cx.write.repeats_merged_put(state) => {
                 Document::new(cx.write).prepare_reply(cx, state, applied_write)
             }
             Flow::Plain => plain::prepare_reply(cx, state, applied_write),

@@ -4,7 +4,7 @@ use super::{Change, Write};
 use crate::base::id::Millis;
 use crate::model::request::{Basis, Operation, Problem, Request};
 use crate::model::version::edit_log::EditLog;
-use crate::model::version::{Context, EditId, KeyState, Parent, Shown};
+use crate::model::version::{Context, EditId, KeyState, Parent, Shown, Version};
 use crate::request_path::attempt::{find_edit, of_sibling};
 use crate::runtime::draft::Issued;
 
@@ -94,10 +94,15 @@ impl Write {
         }
     }
 
-    /// Returns whether this is a put whose earlier attempt was found in a document with an edit log.
-    pub(in crate::request_path::writes) fn repeats_logged_put(&self, state: &KeyState) -> bool {
+    /// Returns whether this is a put whose earlier attempt may have been merged with other edits.
+    pub(in crate::request_path::writes) fn repeats_merged_put(&self, state: &KeyState) -> bool {
         let (KeyState::Causal(siblings), Some(earlier)) = (state, self.earlier) else { return false };
-        let is_plain = siblings.iter().any(|(dot, version)| *dot == earlier.dot && version.log.is_none());
-        siblings.has_edit_log() && !is_plain && matches!(self.change, Change::Put { receipt: None, .. })
+        let is_own =
+            |version: &Version| version.request.map(|it| it.request()) == self.mark().map(|it| it.request());
+        matches!(self.change, Change::Put { receipt: None, .. })
+            && match siblings.iter().find(|(dot, _)| *dot == earlier.dot) {
+                Some((_, version)) => version.log.is_some() || !is_own(version),
+                None => siblings.has_edit_log(),
+            }
     }
 }

@@ -248,10 +248,12 @@ impl Document {
         // An editor must go on naming a merge that this node lacks.
         let names_merge = siblings.has_edit_log() && !missing.within(seen);
         // A later version that has the earlier attempt is not the client's, even if its value is equal.
-        let is_foreign = write.earlier.and(write.edit).is_some_and(|edit| {
-            let found = siblings.iter().find(|(dot, version)| *dot == issued.dot && version.log.is_some());
-            found.is_some_and(|version| !EditLog::of([version].into_iter()).is_attempt(issued.dot, edit))
-        });
+        let is_foreign =
+            write.earlier.and_then(|_| write.edit.or_else(|| write.edit_id())).is_some_and(|edit| {
+                let found =
+                    siblings.iter().find(|(dot, version)| *dot == issued.dot && version.log.is_some());
+                found.is_some_and(|version| !EditLog::of([version].into_iter()).is_attempt(issued.dot, edit))
+            });
         if (stored != Some(sent) || names_merge || is_foreign) && !mutant!(ctx, ReplyCoversMerge) {
             *seen = std::mem::take(&mut self.client_seen);
             let dots = missing.minus(seen);
