@@ -76,9 +76,11 @@ impl Node {
                         component.store_resolution(ctx, cluster_view, looked, answer)
                     })
                 }
-                Action::Log(resolved) => self.enter_coordinator(now, effects, |component, ctx, _| {
-                    component.log_resolution(ctx, resolved)
-                }),
+                Action::Log(resolved) => {
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.log_resolution(ctx, cluster_view, resolved)
+                    })
+                }
                 Action::Recheck(storage_key, at) => self.coordinator.watches.recheck(&storage_key, at),
                 Action::Shown(shown, value) => {
                     self.writes.shared.shown_values.insert(&self.node_services.config, shown, &value)

@@ -17,9 +17,12 @@ use crate::base::key;
 use crate::base::mutant::mutant;
 use crate::cluster::conflict::{Conflict, EntryId, LogEntry};
 use crate::model::catalog::KeyspaceEntry;
+use crate::model::quorum::{Count, Scope};
 use crate::model::request::{Basis, Level, MergeOptions, Operation, Request, Sloppiness};
+use crate::model::target::Target;
 use crate::model::version::KeyState;
 use crate::request_path::admitted::{LogWaiter, PreReadResult, Resolved};
+use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::origin::Origin;
 use crate::runtime::step::{StepContext, Timer};
 use bytes::Bytes;
@@ -118,9 +121,26 @@ impl Resolved {
     }
 }
 
+/// Returns the level of an entry that no client waits for. It is about to become the only record of acknowledged writes,
+/// so it gets a second copy even in a datacenter with a single replica.
+fn level_of_entry(cluster_view: &ClusterView, target: &Target) -> Level {
+    let need = Count::Majority.within(Scope::Local);
+    let has_second = cluster_view.count_reachable(cluster_view.primaries(target)) > 1;
+    if has_second && cluster_view.requirement(target, need).needed == 1 {
+        Level::Count(2)
+    } else {
+        Level::Keyspace
+    }
+}
+
 impl Coordinator {
     /// Starts writing the entry of a resolution.
-    pub(crate) fn log_resolution(&mut self, ctx: &mut StepContext, resolved: Box<Resolved>) {
+    pub(crate) fn log_resolution(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        resolved: Box<Resolved>,
+    ) {
         if resolved.is_exempt() {
             return self.resume_waiter(*resolved);
         }
@@ -141,7 +161,7 @@ impl Coordinator {
             _ if log.writing.len() >= WRITING_MAX || log.spent.1 >= BYTES_PER_S => {
                 return self.not_logged(ctx, &resolved);
             }
-            _ => Level::Keyspace,
+            _ => level_of_entry(cluster_view, &resolved.read.target),
         };
         let PreReadResult { target, viewed_at, .. } = &resolved.read;
         let (Some(entry), Some(retention_ms)) = (resolved.entry(), target.entry.settings.conflict_log_ms)
