@@ -7,6 +7,7 @@ use crate::model::request::{Basis, Level, Operation, Request};
 use crate::model::storage_key;
 use crate::model::version::{KeyState, codec};
 use crate::scenario::{Cluster, values};
+use crate::services::fold::fold;
 
 fn isolated_nodes() -> Cluster {
     let mut cluster = Cluster::new(3);
@@ -185,4 +186,15 @@ fn a_retry_with_another_context_covers_its_attempt() {
     cluster.wrote(1, Level::One, "v2", retried);
     heal(&mut cluster);
     assert_eq!(values(&cluster.get(2, Level::All)), ["v2"]);
+}
+
+#[test]
+fn a_get_lacks_a_replaced_attempt_that_a_disk_has_folded_in() {
+    let (mut cluster, [_, second]) = store_twice(true);
+    context_of(cluster.put(1, Level::One, "v2", second));
+    let key = cluster.disks[0].keys().find(|key| storage_key::parse_object(key).is_some()).unwrap().clone();
+    let folded = fold(&key, &[1, 0].map(|node| cluster.disks[node][&key].clone())).unwrap();
+    assert_eq!(codec::state(&folded).unwrap().versions().0, 2);
+    cluster.disks[0].insert(key, folded);
+    assert_eq!(values(&cluster.get(0, Level::One)), ["v2"]);
 }

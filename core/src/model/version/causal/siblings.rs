@@ -23,6 +23,8 @@ pub struct Siblings {
     done: DoneSet,
     /// In a reader's view of a state, the redundant versions that it leaves out. They are never stored from here.
     hidden: Vec<(Dot, Version)>,
+    /// In a reader's view, the writes in the edit logs of the expired versions.
+    expired: DotSet,
     /// The Paxos state of the key's checked writes.
     pub(in crate::model::version) consensus: Option<Arc<Consensus>>,
 }
@@ -145,7 +147,7 @@ impl Siblings {
         self.seen.join(&DotSet::single(dot, previous));
         self.seen.join(context);
         self.drop_first_attempts();
-        self.remove(&self.replaced_attempts());
+        self.drop_replaced_attempts();
         self.done.keep_newest(DONE_MAX);
         debug_assert!(!self.seen.covers_first_attempt(&version), "{dot} needs the mark of a retry");
         let at = self.versions.partition_point(|(other, _)| *other < dot);
@@ -161,9 +163,14 @@ impl Siblings {
         let reused = self.join(other);
         // This comes first, because the newer requests of one side of a network partition would otherwise evict the only
         // sign that the other side has replaced an attempt.
-        self.remove(&self.replaced_attempts());
+        self.drop_replaced_attempts();
         self.done.keep_newest(length);
         reused
+    }
+
+    /// Removes the versions of whose request a write has replaced another attempt. Only a fold leaves any.
+    pub(crate) fn drop_replaced_attempts(&mut self) {
+        self.remove(&self.replaced_attempts());
     }
 
     /// Merges an older stored fragment of the same copy into this one. Unlike [`Siblings::sync`], it removes no
@@ -284,7 +291,7 @@ impl Siblings {
     /// Returns a state with the same history and different live versions.
     pub(in crate::model::version) fn with_versions(&self, versions: Vec<(Dot, Version)>) -> Siblings {
         let (seen, done, consensus) = (self.seen.clone(), self.done.clone(), self.consensus.clone());
-        let siblings = Siblings { seen, versions, done, hidden: Vec::new(), consensus };
+        let siblings = Siblings { seen, versions, done, consensus, ..Siblings::default() };
         siblings.check();
         siblings
     }
@@ -297,7 +304,9 @@ impl Siblings {
         }
         let unexpired = self.iter().filter(|(_, version)| !version.is_expired(now)).cloned();
         let (hidden, versions) = unexpired.partition(|(dot, _)| redundant.contains(dot));
-        let mut live = Siblings { hidden, ..self.with_versions(versions) };
+        let expired = self.iter().filter(|(_, version)| version.is_expired(now));
+        let expired = DotSet::union(expired.filter_map(|(_, version)| Some(&version.log.as_ref()?.dots)));
+        let mut live = Siblings { hidden, expired, ..self.with_versions(versions) };
         live.show_decisive();
         Cow::Owned(live)
     }
@@ -328,6 +337,11 @@ impl Siblings {
     /// Returns the redundant versions that [`crate::model::version::KeyState::live_at`] has left out. A merge may need their pasts.
     pub(crate) fn hidden(&self) -> impl Iterator<Item = &(Dot, Version)> {
         self.hidden.iter()
+    }
+
+    /// Returns the edits of a document that a reader's view has left out because their versions have expired.
+    pub(in crate::model::version) fn expired(&self) -> &DotSet {
+        &self.expired
     }
 
     /// Returns the dots that the state has seen, and those of the writes that its versions descend from. A version
