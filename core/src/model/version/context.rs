@@ -108,6 +108,10 @@ impl Context {
                     // A sibling that was stored as it was sent shows these edits, so its resolution may have them too.
                     lineage.dots = siblings.edit_log(now).awaited().minus(&seen);
                     lineage = lineage.with_few_dots();
+                } else if let early = siblings.shown_early(now).minus(&seen)
+                    && !early.is_empty()
+                {
+                    lineage = Lineage { dots: early, ..lineage }.with_few_dots();
                 }
                 Some(Box::new(Parent { lineage, shown }))
             }
@@ -173,15 +177,18 @@ impl Context {
         required
     }
 
-    /// Returns the missing writes whose edits a document's siblings may have shown. Any other lineage has a seen dot.
+    /// Returns the missing writes whose edits a document may have shown. Any other reader's lineage has a seen dot.
     pub(crate) fn shown_early(&self) -> Option<&DotSet> {
-        let parent = self.parent.as_ref().filter(|it| self.merges_at_write && it.shown == Shown::Unknown)?;
+        let parent = self.parent.as_ref().filter(|it| self.merges_at_write && !it.lineage.follows_merge())?;
         Some(&parent.lineage.dots).filter(|dots| !dots.is_empty() && dots.intersection(&self.seen).is_empty())
     }
 
     /// Returns the writes whose edits the client's value has.
     pub(crate) fn edits(&self) -> DotSet {
-        self.required().without(&[FIRST_ATTEMPTS])
+        let has_one_value = self.parent.as_ref().is_some_and(|it| matches!(it.shown, Shown::Value(_)));
+        let mut edits = self.required().without(&[FIRST_ATTEMPTS]);
+        self.shown_early().filter(|_| has_one_value).into_iter().for_each(|early| edits.join(early));
+        edits
     }
 
     /// Returns whether `state` contains or supersedes everything in this context.

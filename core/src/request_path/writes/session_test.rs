@@ -1,8 +1,9 @@
-//! Scenario tests of patches that follow their client's earlier writes.
+//! Scenario tests of patches and reads that follow what their client has written or seen.
 
-use super::document_scene_test::{ORDERS, Scene, merge_at_write};
+use super::document_scene_test::{Editor, ORDERS, Scene, merge_at_write};
 use crate::base::id::RequestId;
-use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Session};
+use crate::model::request::{Basis, Level, Operation, Outcome, Problem, Request, Session, Want};
+use crate::scenario::values;
 use bytes::Bytes;
 
 /// Patches at one node, after a write with this context that so many primaries have. Returns the new context, or `None`
@@ -83,4 +84,59 @@ fn a_patch_creates_a_document_that_its_session_has_deleted_long_ago() {
     scene.cut_off(2);
     patch(&mut scene, 0, "new=1", &deleted.context, 2).unwrap();
     assert_eq!(scene.heal(), "new=1");
+}
+
+/// Returns the document, or `None` if the read is stale.
+fn read_after(scene: &mut Scene, node: usize, editor: &Editor) -> Option<String> {
+    let get = Operation::Get { want: Want::Resolved, at_least: vec![editor.context.clone()] };
+    match scene.cluster.request(node, Level::One, get) {
+        Outcome::Got(reply) => Some(values(&reply).join(" | ")),
+        Outcome::Failed(Problem::Stale { .. }) => None,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
+    for ([a, b, c], saves) in ORDERS.into_iter().zip((0..3).cycle()) {
+        let scene = &mut Scene::new(&merge_at_write());
+        scene.set_links(false);
+        let mut ada = scene.read(a);
+        scene.save(a, &mut ada, "id=1");
+        scene.deliver(a, c);
+        scene.save(a, &mut ada, "tea=1");
+        scene.save(b, &mut ada, "jam=1");
+        let mut ben = scene.read(b);
+        if saves > 1 {
+            scene.update(b, "cy=1");
+        }
+        if saves > 0 {
+            scene.save(b, &mut ben, "ben=1");
+        }
+        let shown = scene.read(b).document;
+        assert!(shown.ends_with("id=1 jam=1 tea=1"));
+
+        // The creation now comes first, and Ada's last save adds only the jam to it.
+        scene.deliver(c, b);
+        assert_eq!(read_after(scene, b, &ben), None);
+        scene.heal();
+        assert_eq!(read_after(scene, b, &ben), Some(shown));
+    }
+}
+
+#[test]
+fn a_document_that_builds_on_collected_writes_is_not_stale() {
+    let scene = &mut Scene::new(&merge_at_write());
+    scene.update(0, "id=1");
+    let mut ada = scene.read(0);
+    scene.delete(0);
+    scene.await_collection();
+    (0..3).for_each(|node| scene.cluster.boot(node));
+    scene.cluster.run_for(61_000);
+    scene.save(0, &mut ada, "n=1");
+
+    let mut ben = scene.read(0);
+    assert_eq!(read_after(scene, 1, &ben).as_deref(), Some("id=1 n=1"));
+    scene.save(0, &mut ben, "n=2");
+    assert_eq!(read_after(scene, 1, &ben).as_deref(), Some("id=1 n=2"));
 }

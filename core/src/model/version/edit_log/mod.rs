@@ -326,11 +326,6 @@ impl EditLog {
         self.attempts.iter().any(|attempt| attempt.id == id) || !self.settled.find(|it| it == id).is_empty()
     }
 
-    /// Returns whether the log lists a write as an attempt of this edit.
-    pub(crate) fn is_attempt(&self, dot: Dot, id: EditId) -> bool {
-        self.attempts.iter().any(|attempt| (attempt.dot, attempt.id) == (dot, id))
-    }
-
     /// Returns the dot of an attempt of this edit, unless it is settled.
     pub(crate) fn dot_of(&self, id: EditId) -> Option<Dot> {
         self.attempts.iter().find(|attempt| attempt.id == id).map(|attempt| attempt.dot)

@@ -10,7 +10,7 @@ use super::union::Part;
 use super::values::Value;
 use super::{Attempt, EditLog};
 use crate::base::id::{Dot, Millis};
-use crate::model::version::{Context, DotSet, EditId, Lineage, Siblings};
+use crate::model::version::{Context, DotSet, EditId, Siblings};
 
 impl EditLog {
     /// Returns the writes whose edits a context names.
@@ -46,6 +46,24 @@ impl Siblings {
         newest
     }
 
+    /// Returns the missing writes whose edits the document shows. If it has no checkpoint, its first edit supplies a whole
+    /// value, which has all that its client had seen. Another first edit can arrive before those writes, and hide them.
+    pub(crate) fn shown_early(&self, now: Millis) -> DotSet {
+        let live = self.iter().filter(|(_, version)| self.has_edit_log() && !version.is_expired(now));
+        let log = EditLog::union(live.map(|version| Part::of(version, None)).collect());
+        if log.checkpoint.is_some() || log.runs.iter().all(|run| run.kind.is_complete()) {
+            return DotSet::new();
+        }
+        let first = log.order().steps.first().map(|it| it.step.run);
+        first.map(|run| run.seen.intersection(&log.awaited())).unwrap_or_default()
+    }
+
+    /// Returns whether the version with this dot has a log, and was written for another edit.
+    pub(crate) fn is_of_other_edit(&self, dot: Dot, id: EditId) -> bool {
+        let found = self.iter().find(|(other, version)| *other == dot && version.log.is_some());
+        found.is_some_and(|it| !Part::of(it, None).log.attempts.iter().any(|it| (it.dot, it.id) == (dot, id)))
+    }
+
     fn id_of_request(&self, dot: Dot) -> Option<EditId> {
         self.mark_of(dot).map(EditId::of_mark)
     }
@@ -60,7 +78,7 @@ impl Siblings {
             if let Some(log) = version.log.as_ref().filter(|log| !log.dots.within(&context.seen))
                 && !version.is_expired(now)
                 // A long context is shortened to the version that its client has written.
-                && parent.lineage != Lineage::unknown(*dot)
+                && !parent.is_write(*dot)
                 && !log.dots.minus(&context.seen).within(&Part::of(entry, None).log.deleted)
             {
                 versions.join(&DotSet::only(*dot));

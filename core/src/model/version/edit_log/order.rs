@@ -335,6 +335,19 @@ impl Order<'_> {
         self.steps[..count].iter().rposition(|placed| placed.result.is_some()).map_or(0, |index| index + 1)
     }
 
+    /// Returns whether a replay puts a step after a concurrent one that builds on a `missing` write. It may be a retry of
+    /// that write, which only the write's own version can tell.
+    pub(super) fn may_misplace_retry(&self, missing: &DotSet) -> bool {
+        let (skipped, mut last_waiting) = (self.known(self.steps.len()), BTreeMap::new());
+        self.steps.iter().enumerate().any(|(index, Placed { step, .. })| {
+            let is_late = last_waiting.values().any(|dot| !step.has_seen_any(&[*dot]));
+            if !step.run.seen.intersection(missing).is_empty() {
+                last_waiting.insert(step.run.first.actor, step.dot());
+            }
+            is_late && index >= skipped && step.run.kind != RunKind::Checked
+        })
+    }
+
     /// Returns the writes that the document contains or has replaced after `count` steps, apart from the checkpoint's.
     pub(super) fn dots(&self, count: usize) -> DotSet {
         let mut dots = DotSet::new();

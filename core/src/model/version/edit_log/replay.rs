@@ -94,6 +94,7 @@ impl Siblings {
                 .filter(|it| it.merges.len() <= merges_max)?;
             plan = Plan { is_guess: true, ..shorter };
         }
+        plan.is_guess |= order.may_misplace_retry(&log.awaited().minus(&self.seen().minus(self.expired())));
         let first = order.steps.first().filter(|_| log.checkpoint.is_none());
         let before_delete =
             with_delete.then(|| base(&mut values, first.map_or(Value::Lost, |it| it.step.from.value)));

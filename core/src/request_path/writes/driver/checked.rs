@@ -16,7 +16,7 @@ use crate::model::version::acceptor::{History, PastWrite};
 use crate::model::version::{Ballot, CheckedDots, Consensus, Context, KeyState, SKEW_MS_MAX, Stamp};
 use crate::protocol::event::{Effect, Notice};
 use crate::request_path::admitted::{Evaluated, Evaluation};
-use crate::request_path::attempt::{Found, find_edit, of_sibling};
+use crate::request_path::attempt::Found;
 use crate::request_path::class::FlowKind;
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::writes::change::time_to_live;
@@ -494,24 +494,21 @@ impl Write {
             || self.checked.as_ref().and_then(|it| it.first_sent_at).is_some_and(|at| past.at < at)
     }
 
-    /// Looks for an attempt that the history has forgotten among the edits of a document, which reach much further back.
+    /// Looks for an attempt that the history has forgotten, and is sure of its absence only if the log is old enough.
     fn find_in_document(&self, state: &KeyState, wall: Millis) -> Found {
-        let (KeyState::Causal(siblings), Some(checked), Some(edit)) = (state, &self.checked, self.edit)
-        else {
+        let (KeyState::Causal(siblings), Some(checked), Some(_)) = (state, &self.checked, self.edit) else {
             return Found::Unknown;
         };
-        let log = siblings.edit_log(wall);
-        if log.has(edit) {
+        match self.find_in_log(state, wall) {
+            Found::New => {
+                let (began_at, forgotten_at) = siblings.edit_log(wall).memory();
+                let reaches_back = |earliest: Millis| began_at.max(forgotten_at).millis < earliest.0;
+                let earliest = checked.first_sent_at.filter(|_| !self.was_proposed() && !siblings.is_empty());
+                if earliest.is_some_and(reaches_back) { Found::New } else { Found::Unknown }
+            }
+            found if self.has_edit_id_of_request() => found,
             // The id of another put's edit is the same if it has the same value and base.
-            let own = log.dot_of(edit).map(|dot| of_sibling(dot, state.stamp()));
-            // The reply to a delete would cover the version that has its id, which may be a new document.
-            let is_put = matches!(self.change, Change::Put { .. });
-            let found = own.or_else(|| find_edit(edit, siblings, wall).filter(|_| is_put));
-            return found.filter(|_| self.has_edit_id_of_request()).map_or(Found::Unknown, Found::Applied);
+            _ => Found::Unknown,
         }
-        let (began_at, forgotten_at) = log.memory();
-        let reaches_back = |earliest: Millis| began_at.max(forgotten_at).millis < earliest.0;
-        let earliest = checked.first_sent_at.filter(|_| !self.was_proposed() && !siblings.is_empty());
-        if earliest.is_some_and(reaches_back) { Found::New } else { Found::Unknown }
     }
 }

@@ -51,7 +51,11 @@ pub(super) fn step(cx: &mut FlowContext, input: Input) -> Result<Step, Problem> 
         }
         Input::Loaded(state) => {
             cx.write.cover_by_edits(state, cx.wall());
-            Ok(cx.write.find_in_log(state, cx.wall())?.map_or(Step::Commit, Step::Resend))
+            if cx.write.checked.is_some() || !cx.write.attempt.is_some_and(|it| it.may_be_retry) {
+                return Ok(Step::Commit);
+            }
+            let earlier = cx.write.earlier_dot(cx.write.find_in_log(state, cx.wall()))?;
+            Ok(earlier.map_or(Step::Commit, Step::Resend))
         }
         Input::Repeated(_, issued) => Ok(Step::Resend(issued)),
         _ => unreachable!("a plain write takes no such step"),

@@ -87,7 +87,11 @@ impl Document {
         }
         let may_be_awaited = !awaited.is_empty();
         // If no node has the client's writes, they were deleted and collected. A patch's tests then fail instead of waiting.
-        let is_current = !may_be_awaited && (!is_behind || (self.has_searched && siblings.is_empty()));
+        let is_collected = self.has_searched && siblings.is_empty();
+        // Nor do they wait for writes that were shown early, which may be just as old.
+        let early = cx.write.context.as_ref().and_then(Context::shown_early);
+        let lacks_only_early = early.is_some_and(|early| edits.minus(early).within(&known));
+        let is_current = !may_be_awaited && (!is_behind || is_collected || lacks_only_early);
         let standing = Standing {
             is_behind,
             is_current,
@@ -197,7 +201,7 @@ impl Write {
             (Some((dot, version)), Some(parent)) => {
                 siblings.len() == 1
                     && context.seen.contains(*dot)
-                    && parent.lineage == Lineage::of_version(*dot, version)
+                    && (parent.is_write(*dot) || parent.lineage == Lineage::of_version(*dot, version))
             }
             _ => false,
         }

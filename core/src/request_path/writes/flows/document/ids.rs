@@ -2,11 +2,10 @@
 
 use super::{Change, Write};
 use crate::base::id::Millis;
-use crate::model::request::{Basis, Operation, Problem, Request};
+use crate::model::request::{Basis, Operation, Request};
 use crate::model::version::edit_log::EditLog;
 use crate::model::version::{Context, EditId, KeyState, Parent, Shown, Version};
-use crate::request_path::attempt::{find_edit, of_sibling};
-use crate::runtime::draft::Issued;
+use crate::request_path::attempt::{Found, find_edit, of_sibling};
 
 impl Write {
     /// Returns the id of a client's write. That of a put depends only on its value and on what its client had read, so a
@@ -74,23 +73,16 @@ impl Write {
         self.edit = Some(id);
     }
 
-    /// Returns an earlier attempt of a delete or a blind put that the key's list of requests has forgotten.
-    pub(in crate::request_path::writes) fn find_in_log(
-        &self,
-        state: &KeyState,
-        wall: Millis,
-    ) -> Result<Option<Issued>, Problem> {
-        let may_be_retry = self.checked.is_none() && self.attempt.is_some_and(|it| it.may_be_retry);
-        let (KeyState::Causal(siblings), Some(edit), true) = (state, self.edit, may_be_retry) else {
-            return Ok(None);
-        };
+    /// Looks for an earlier attempt among the edits of a document, which reach much further back than its requests.
+    pub(in crate::request_path::writes) fn find_in_log(&self, state: &KeyState, wall: Millis) -> Found {
+        let (KeyState::Causal(siblings), Some(edit)) = (state, self.edit) else { return Found::New };
         let log = siblings.edit_log(wall);
         match log.dot_of(edit) {
-            Some(dot) => Ok(Some(of_sibling(dot, state.stamp()))),
-            None if !log.has(edit) => Ok(None),
-            // The reply's context would have to name its dot.
-            None if matches!(self.change, Change::Delete { .. }) => Err(self.first_attempt_unknown()),
-            None => Ok(find_edit(edit, siblings, wall)),
+            Some(dot) => Found::Applied(of_sibling(dot, state.stamp())),
+            None if !log.has(edit) => Found::New,
+            // The reply to a delete would cover the version that has its id, which may be a new document.
+            None if matches!(self.change, Change::Delete { .. }) => Found::Unknown,
+            None => find_edit(edit, siblings, wall).map_or(Found::Unknown, Found::Applied),
         }
     }
 

@@ -24,7 +24,6 @@ use crate::base::mutant::mutant;
 use crate::cluster::conflict::EntryId;
 use crate::model::plugin::PluginAnswer;
 use crate::model::request::{MergeOptions, Operation, Problem, Request, UpdateRun, WriteMerge};
-use crate::model::version::edit_log::EditLog;
 use crate::model::version::{Context, DotSet, KeyState, Lineage, Parent, Shown};
 use crate::request_path::cluster_view::ClusterView;
 use crate::request_path::coverage::SessionWrites;
@@ -248,12 +247,8 @@ impl Document {
         // An editor must go on naming a merge that this node lacks.
         let names_merge = siblings.has_edit_log() && !missing.within(seen);
         // A later version that has the earlier attempt is not the client's, even if its value is equal.
-        let is_foreign =
-            write.earlier.and_then(|_| write.edit.or_else(|| write.edit_id())).is_some_and(|edit| {
-                let found =
-                    siblings.iter().find(|(dot, version)| *dot == issued.dot && version.log.is_some());
-                found.is_some_and(|version| !EditLog::of([version].into_iter()).is_attempt(issued.dot, edit))
-            });
+        let edit = write.earlier.and_then(|_| write.edit.or_else(|| write.edit_id()));
+        let is_foreign = edit.is_some_and(|edit| siblings.is_of_other_edit(issued.dot, edit));
         if (stored != Some(sent) || names_merge || is_foreign) && !mutant!(ctx, ReplyCoversMerge) {
             *seen = std::mem::take(&mut self.client_seen);
             let dots = missing.minus(seen);
