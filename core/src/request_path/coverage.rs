@@ -3,9 +3,10 @@
 //! A named context is covered, or the read fails. A session lasts as long as its client, so its writes may have been
 //! collected, truncated or lost. They are given up once the replicas that have answered would have had them.
 
+use crate::base::id::Millis;
 use crate::model::request::{Problem, Session};
 use crate::model::target::Target;
-use crate::model::version::{Context, KeyState};
+use crate::model::version::{Context, DotSet, KeyState};
 use crate::request_path::cluster_view::ClusterView;
 
 #[derive(Default)]
@@ -21,12 +22,14 @@ pub(crate) struct SessionWrites {
     /// Whether a token has a signing key that this node lacks, so that its writes are not in `context`.
     has_unknown: bool,
     primary_copies: u32,
+    /// The writes whose edits a document has shown before they arrived. Any node may have them, or none.
+    shown_early: DotSet,
 }
 
 impl SessionWrites {
     pub(crate) fn of(cluster_view: &ClusterView, target: &Target, session: &Session) -> Box<SessionWrites> {
-        let (context, primary_copies) = (Context::default(), session.primary_copies);
-        let mut writes = Box::new(SessionWrites { context, has_unknown: false, primary_copies });
+        let mut writes =
+            Box::new(SessionWrites { primary_copies: session.primary_copies, ..Default::default() });
         for token in &session.contexts {
             match cluster_view.verify_context_token(target, token) {
                 Ok(context) => {
@@ -41,12 +44,15 @@ impl SessionWrites {
         writes
     }
 
-    /// Adds the writes whose edits a reader may have seen before they arrived. Any node may have them, or none.
     pub(crate) fn add_shown_early(&mut self, context: &Context) {
-        if let Some(writes) = context.shown_early() {
-            self.context.seen.join(writes);
-            self.primary_copies = 0;
-        }
+        context.shown_early().into_iter().for_each(|writes| self.shown_early.join(writes));
+    }
+
+    /// Returns whether a document still waits for a write that it has shown early, and no longer shows its edit.
+    pub(crate) fn is_hidden_in(&self, state: &KeyState, now: Millis) -> bool {
+        let KeyState::Causal(siblings) = state else { return false };
+        !self.shown_early.is_empty()
+            && !siblings.missing_writes(now).1.intersection(&self.shown_early).is_empty()
     }
 
     pub(crate) fn is_within(&self, state: &KeyState) -> bool {
@@ -62,7 +68,7 @@ impl SessionWrites {
 
     /// Returns whether the writes may exist only as hints.
     pub(crate) fn may_be_hints(&self) -> bool {
-        self.primary_copies == 0
+        self.primary_copies == 0 || !self.shown_early.is_empty()
     }
 }
 

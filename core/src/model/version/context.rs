@@ -108,7 +108,7 @@ impl Context {
                     // A sibling that was stored as it was sent shows these edits, so its resolution may have them too.
                     lineage.dots = siblings.edit_log(now).awaited().minus(&seen);
                     lineage = lineage.with_few_dots();
-                } else if let early = siblings.shown_early(now).minus(&seen)
+                } else if let (early, _) = siblings.missing_writes(now)
                     && !early.is_empty()
                 {
                     lineage = Lineage { dots: early, ..lineage }.with_few_dots();
@@ -185,10 +185,7 @@ impl Context {
 
     /// Returns the writes whose edits the client's value has.
     pub(crate) fn edits(&self) -> DotSet {
-        let has_one_value = self.parent.as_ref().is_some_and(|it| matches!(it.shown, Shown::Value(_)));
-        let mut edits = self.required().without(&[FIRST_ATTEMPTS]);
-        self.shown_early().filter(|_| has_one_value).into_iter().for_each(|early| edits.join(early));
-        edits
+        self.required().without(&[FIRST_ATTEMPTS])
     }
 
     /// Returns whether `state` contains or supersedes everything in this context.

@@ -12,8 +12,9 @@ impl Read {
     /// Returns the session's writes, if some of them are missing and a replica that has not answered may have them.
     pub(super) fn awaited_session(&self) -> Option<&SessionWrites> {
         let session = self.session.as_deref()?;
-        let is_settled = session.overlaps(self.quorum.complete_copies as usize, self.quorum.primaries.len())
-            || session.is_within(&self.merged)
+        let has_writes = session.overlaps(self.quorum.complete_copies as usize, self.quorum.primaries.len())
+            || session.is_within(&self.merged);
+        let is_settled = (has_writes && !session.is_hidden_in(&self.merged, self.viewed_at))
             || self.full_searches >= FULL_SEARCHES_MAX;
         (!is_settled).then_some(session)
     }

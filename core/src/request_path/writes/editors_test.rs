@@ -6,6 +6,7 @@ use crate::model::request::{Basis, Level, Operation, Outcome, Want};
 use crate::model::storage_key;
 use crate::model::version::SKEW_MS_MAX;
 use crate::protocol::message::Message;
+use crate::scenario::values;
 use std::collections::BTreeSet;
 
 /// Lets a client on node `b` replace the document and a sibling by `id=2`, and gives node `a` the result.
@@ -264,7 +265,8 @@ fn resolution_of_a_carried_edit_stays_a_sibling() {
     let get = Operation::Get { want: Want::Siblings, at_least: Vec::new() };
     let Outcome::Got(siblings) = scene.cluster.request(1, Level::One, get) else { panic!() };
     let in_session = Operation::Get { want: Want::Resolved, at_least: vec![siblings.context.clone()] };
-    scene.refuse_as_stale(1, &in_session);
+    let Outcome::Got(again) = scene.cluster.request(1, Level::One, in_session) else { panic!() };
+    assert_eq!(values(&again), ["ada=1 ben=1 tea=1"]);
     // It removes the tea, which a replay of Ada's first save would bring back.
     let resolution = scene.put("ada=1 ben=1", Basis::Context(siblings.context), None, None);
     scene.send(2, &resolution);

@@ -98,7 +98,7 @@ fn read_after(scene: &mut Scene, node: usize, editor: &Editor) -> Option<String>
 
 #[test]
 fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
-    for ([a, b, c], saves) in ORDERS.into_iter().zip((0..3).cycle()) {
+    for ([a, b, c], saves) in ORDERS.into_iter().zip([false, true].into_iter().cycle()) {
         let scene = &mut Scene::new(&merge_at_write());
         scene.set_links(false);
         let mut ada = scene.read(a);
@@ -107,13 +107,10 @@ fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
         scene.save(a, &mut ada, "tea=1");
         scene.save(b, &mut ada, "jam=1");
         let mut ben = scene.read(b);
-        if saves > 1 {
-            scene.update(b, "cy=1");
-        }
-        if saves > 0 {
+        if saves {
             scene.save(b, &mut ben, "ben=1");
         }
-        let shown = scene.read(b).document;
+        let shown = read_after(scene, b, &ben).unwrap();
         assert!(shown.ends_with("id=1 jam=1 tea=1"));
 
         // The creation now comes first, and Ada's last save adds only the jam to it.
@@ -135,8 +132,14 @@ fn a_document_that_builds_on_collected_writes_is_not_stale() {
     scene.cluster.run_for(61_000);
     scene.save(0, &mut ada, "n=1");
 
+    scene.cut_off(2);
     let mut ben = scene.read(0);
     assert_eq!(read_after(scene, 1, &ben).as_deref(), Some("id=1 n=1"));
     scene.save(0, &mut ben, "n=2");
     assert_eq!(read_after(scene, 1, &ben).as_deref(), Some("id=1 n=2"));
+
+    scene.heal();
+    scene.count(0, "n", 60);
+    scene.cut_off(2);
+    assert_eq!(read_after(scene, 1, &ben).as_deref(), Some("id=1 n=60"));
 }

@@ -46,16 +46,24 @@ impl Siblings {
         newest
     }
 
-    /// Returns the missing writes whose edits the document shows. If it has no checkpoint, its first edit supplies a whole
-    /// value, which has all that its client had seen. Another first edit can arrive before those writes, and hide them.
-    pub(crate) fn shown_early(&self, now: Millis) -> DotSet {
+    /// Returns the missing writes that the document builds on: first those whose edits it shows, and then the others.
+    ///
+    /// Without a checkpoint, the first edit supplies a whole value, which has all that its client had seen. Another first
+    /// edit can arrive before those writes, and hide them.
+    pub(crate) fn missing_writes(&self, now: Millis) -> (DotSet, DotSet) {
         let live = self.iter().filter(|(_, version)| self.has_edit_log() && !version.is_expired(now));
         let log = EditLog::union(live.map(|version| Part::of(version, None)).collect());
-        if log.checkpoint.is_some() || log.runs.iter().all(|run| run.kind.is_complete()) {
-            return DotSet::new();
+        if log.checkpoint.as_ref().is_none_or(|it| it.awaited.is_empty())
+            && log.runs.iter().all(|run| run.kind.is_complete())
+        {
+            return Default::default();
         }
-        let first = log.order().steps.first().map(|it| it.step.run);
-        first.map(|run| run.seen.intersection(&log.awaited())).unwrap_or_default()
+        let missing = log.awaited().minus(&self.seen_or_inherited());
+        let first =
+            log.checkpoint.is_none().then(|| log.order().steps.first().map(|it| it.step.run)).flatten();
+        let shown = first.map(|run| missing.intersection(&run.seen)).unwrap_or_default();
+        let others = missing.minus(&shown);
+        (shown, others)
     }
 
     /// Returns whether the version with this dot has a log, and was written for another edit.

@@ -87,11 +87,7 @@ impl Document {
         }
         let may_be_awaited = !awaited.is_empty();
         // If no node has the client's writes, they were deleted and collected. A patch's tests then fail instead of waiting.
-        let is_collected = self.has_searched && siblings.is_empty();
-        // Nor do they wait for writes that were shown early, which may be just as old.
-        let early = cx.write.context.as_ref().and_then(Context::shown_early);
-        let lacks_only_early = early.is_some_and(|early| edits.minus(early).within(&known));
-        let is_current = !may_be_awaited && (!is_behind || is_collected || lacks_only_early);
+        let is_current = !may_be_awaited && (!is_behind || (self.has_searched && siblings.is_empty()));
         let standing = Standing {
             is_behind,
             is_current,
@@ -188,7 +184,7 @@ impl Write {
     }
 
     /// Returns whether the client had a document, and neither siblings nor a missing key.
-    fn edits_one_value(&self) -> bool {
+    pub(super) fn edits_one_value(&self) -> bool {
         let parent = self.context.as_ref().and_then(|context| context.parent.as_ref());
         parent.is_some_and(|parent| matches!(parent.shown, Shown::Value(_)))
     }

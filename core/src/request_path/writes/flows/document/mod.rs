@@ -257,6 +257,12 @@ impl Document {
             *requires = Some(issued.dot);
         } else if let Some(parent) = parent {
             parent.shown = sent;
+            // The client's value still has the edits that its read has shown early.
+            if let Some(early) =
+                write.context.as_ref().filter(|_| write.edits_one_value()).and_then(Context::shown_early)
+            {
+                parent.lineage.dots.join(&early.minus(&known));
+            }
             // A put that stays a sibling does not replace the merge that has its editor's earlier save.
             let earlier =
                 write.context.as_ref().and_then(|it| it.requires).filter(|_| siblings.has_edit_log());

@@ -221,7 +221,9 @@ impl Write {
                     let seen = DotSet::union([earlier, &edits].into_iter());
                     log.append(edit(RunKind::Retry, seen, base, value.clone()));
                 } else {
-                    log.append(edit(RunKind::AsSent, with_edits(), base, value.clone()));
+                    let early = self.context.as_ref().and_then(Context::shown_early);
+                    let seen = DotSet::union([&with_edits()].into_iter().chain(early));
+                    log.append(edit(RunKind::AsSent, seen, base, value.clone()));
                 }
             }
         }
