@@ -24,6 +24,8 @@ pub(crate) struct SessionWrites {
     primary_copies: u32,
     /// The writes whose edits a document has shown before they arrived. Any node may have them, or none.
     shown_early: DotSet,
+    /// What the reads that have shown them had seen.
+    seen_with_early: DotSet,
 }
 
 impl SessionWrites {
@@ -45,14 +47,21 @@ impl SessionWrites {
     }
 
     pub(crate) fn add_shown_early(&mut self, context: &Context) {
-        context.shown_early().into_iter().for_each(|writes| self.shown_early.join(writes));
+        if let Some(writes) = context.shown_early() {
+            self.shown_early.join(writes);
+            self.seen_with_early.join(&context.seen);
+        }
     }
 
     /// Returns whether a document still waits for a write that it has shown early, and no longer shows its edit.
     pub(crate) fn is_hidden_in(&self, state: &KeyState, now: Millis) -> bool {
         let KeyState::Causal(siblings) = state else { return false };
         !self.shown_early.is_empty()
-            && !siblings.missing_writes(now).1.intersection(&self.shown_early).is_empty()
+            && !siblings
+                .missing_writes(&self.seen_with_early, now)
+                .1
+                .intersection(&self.shown_early)
+                .is_empty()
     }
 
     pub(crate) fn is_within(&self, state: &KeyState) -> bool {

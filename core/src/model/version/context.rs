@@ -108,7 +108,7 @@ impl Context {
                     // A sibling that was stored as it was sent shows these edits, so its resolution may have them too.
                     lineage.dots = siblings.edit_log(now).awaited().minus(&seen);
                     lineage = lineage.with_few_dots();
-                } else if let (early, _) = siblings.missing_writes(now)
+                } else if let (early, _) = siblings.missing_writes(&seen, now)
                     && !early.is_empty()
                 {
                     lineage = Lineage { dots: early, ..lineage }.with_few_dots();
@@ -181,6 +181,16 @@ impl Context {
     pub(crate) fn shown_early(&self) -> Option<&DotSet> {
         let parent = self.parent.as_ref().filter(|it| self.merges_at_write && !it.lineage.follows_merge())?;
         Some(&parent.lineage.dots).filter(|dots| !dots.is_empty() && dots.intersection(&self.seen).is_empty())
+    }
+
+    /// Removes those writes from the lineage, which then only identifies the client's value.
+    pub(crate) fn take_shown_early(&mut self) -> DotSet {
+        let has_some = self.shown_early().is_some();
+        self.parent
+            .as_mut()
+            .filter(|_| has_some)
+            .map(|it| std::mem::take(&mut it.lineage.dots))
+            .unwrap_or_default()
     }
 
     /// Returns the writes whose edits the client's value has.

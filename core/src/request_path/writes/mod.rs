@@ -157,6 +157,8 @@ struct Write {
     request: Option<Request>,
     /// What the client had seen, or `None` for a blind write.
     context: Option<Context>,
+    /// The writes whose edits a document had shown the client before they arrived.
+    shown_early: DotSet,
     /// Set once a put has been merged: the context of a client that had read the inputs of the merge.
     merged_context: Option<Context>,
     /// The condition of a conditional write.

@@ -125,7 +125,7 @@ fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
 fn a_document_that_builds_on_collected_writes_is_not_stale() {
     let scene = &mut Scene::new(&merge_at_write());
     scene.update(0, "id=1");
-    let mut ada = scene.read(0);
+    let (mut ada, mut cy) = (scene.read(0), scene.read(0));
     scene.delete(0);
     scene.await_collection();
     (0..3).for_each(|node| scene.cluster.boot(node));
@@ -140,6 +140,7 @@ fn a_document_that_builds_on_collected_writes_is_not_stale() {
 
     scene.heal();
     scene.count(0, "n", 60);
+    scene.save(0, &mut cy, "cy=1");
     scene.cut_off(2);
-    assert_eq!(read_after(scene, 1, &ben).as_deref(), Some("id=1 n=60"));
+    assert_eq!(read_after(scene, 1, &ben).as_deref(), Some("cy=1 id=1 n=60"));
 }

@@ -211,11 +211,6 @@ pub struct Parent {
 }
 
 impl Parent {
-    /// Returns whether the value is that of this write, which has no lineage of its own.
-    pub(crate) fn is_write(&self, dot: Dot) -> bool {
-        self.lineage.era == Lineage::unknown(dot).era
-    }
-
     /// Returns the parent of a put that has a base, but no valid context. `origin` tells it from an equal later put.
     pub(crate) fn of_base(base: &[u8], origin: &[u8]) -> Parent {
         let lineage = Lineage {

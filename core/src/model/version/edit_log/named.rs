@@ -10,7 +10,7 @@ use super::union::Part;
 use super::values::Value;
 use super::{Attempt, EditLog};
 use crate::base::id::{Dot, Millis};
-use crate::model::version::{Context, DotSet, EditId, Siblings};
+use crate::model::version::{Context, DotSet, EditId, Lineage, Siblings};
 
 impl EditLog {
     /// Returns the writes whose edits a context names.
@@ -46,19 +46,20 @@ impl Siblings {
         newest
     }
 
-    /// Returns the missing writes that the document builds on: first those whose edits it shows, and then the others.
+    /// Returns the missing writes on which the `seen` edits after the checkpoint build: first those whose edits the document
+    /// shows, and then the others.
     ///
     /// Without a checkpoint, the first edit supplies a whole value, which has all that its client had seen. Another first
     /// edit can arrive before those writes, and hide them.
-    pub(crate) fn missing_writes(&self, now: Millis) -> (DotSet, DotSet) {
+    pub(crate) fn missing_writes(&self, seen: &DotSet, now: Millis) -> (DotSet, DotSet) {
         let live = self.iter().filter(|(_, version)| self.has_edit_log() && !version.is_expired(now));
         let log = EditLog::union(live.map(|version| Part::of(version, None)).collect());
-        if log.checkpoint.as_ref().is_none_or(|it| it.awaited.is_empty())
-            && log.runs.iter().all(|run| run.kind.is_complete())
-        {
+        let runs = log.runs.iter().filter(|run| !run.kind.is_complete() && !log.covers(run.first));
+        let needed = DotSet::union(runs.filter(|run| seen.contains(run.first)).map(|run| &run.seen));
+        if needed.is_empty() {
             return Default::default();
         }
-        let missing = log.awaited().minus(&self.seen_or_inherited());
+        let missing = needed.intersection(&log.awaited()).minus(&self.seen_or_inherited());
         let first =
             log.checkpoint.is_none().then(|| log.order().steps.first().map(|it| it.step.run)).flatten();
         let shown = first.map(|run| missing.intersection(&run.seen)).unwrap_or_default();
@@ -86,7 +87,7 @@ impl Siblings {
             if let Some(log) = version.log.as_ref().filter(|log| !log.dots.within(&context.seen))
                 && !version.is_expired(now)
                 // A long context is shortened to the version that its client has written.
-                && !parent.is_write(*dot)
+                && parent.lineage != Lineage::unknown(*dot)
                 && !log.dots.minus(&context.seen).within(&Part::of(entry, None).log.deleted)
             {
                 versions.join(&DotSet::only(*dot));

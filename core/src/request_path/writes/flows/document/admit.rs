@@ -197,7 +197,7 @@ impl Write {
             (Some((dot, version)), Some(parent)) => {
                 siblings.len() == 1
                     && context.seen.contains(*dot)
-                    && (parent.is_write(*dot) || parent.lineage == Lineage::of_version(*dot, version))
+                    && parent.lineage == Lineage::of_version(*dot, version)
             }
             _ => false,
         }

@@ -5,7 +5,7 @@ use crate::base::id::{Dot, Millis};
 use crate::model::config::Config;
 use crate::model::plugin::Base;
 use crate::model::version::edit_log::EditLog;
-use crate::model::version::{Ancestor, Parent, Past, Shown, Siblings};
+use crate::model::version::{Ancestor, Lineage, Parent, Past, Shown, Siblings};
 use crate::request_path::writes::shown_values::ShownValues;
 use bytes::Bytes;
 
@@ -28,7 +28,7 @@ impl Write {
         if base.is_none() {
             let versions = siblings.iter().filter(|(_, version)| !version.is_gone(wall));
             let is_base = |(dot, value): &(Option<Dot>, Bytes)| match parent.shown {
-                Shown::Unknown => dot.is_some_and(|dot| parent.is_write(dot)),
+                Shown::Unknown => dot.is_some_and(|dot| parent.lineage == Lineage::unknown(dot)),
                 shown => shown == Shown::of(Some(value)),
             };
             *base = (shown_values.get(parent.shown).cloned())

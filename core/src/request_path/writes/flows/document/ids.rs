@@ -31,7 +31,9 @@ impl Write {
         let Operation::Put { basis: Basis::Context(token), .. } = &self.request.as_ref()?.operation else {
             return None;
         };
-        self.seen().is_empty().then(|| Context::unverified(token))?
+        let mut context = self.seen().is_empty().then(|| Context::unverified(token))??;
+        context.take_shown_early();
+        Some(context)
     }
 
     fn is_blind_or_delete(&self) -> bool {

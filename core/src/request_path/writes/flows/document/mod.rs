@@ -258,10 +258,9 @@ impl Document {
         } else if let Some(parent) = parent {
             parent.shown = sent;
             // The client's value still has the edits that its read has shown early.
-            if let Some(early) =
-                write.context.as_ref().filter(|_| write.edits_one_value()).and_then(Context::shown_early)
-            {
-                parent.lineage.dots.join(&early.minus(&known));
+            if write.edits_one_value() && !write.shown_early.is_empty() {
+                let awaited = siblings.edit_log(cluster_view.membership.wall_time(ctx.now)).awaited();
+                parent.lineage.dots.join(&write.shown_early.intersection(&awaited).minus(&known));
             }
             // A put that stays a sibling does not replace the merge that has its editor's earlier save.
             let earlier =

@@ -214,6 +214,7 @@ impl Write {
                     let mut seen =
                         self.parent().map(|parent| parent.lineage.dots.clone()).unwrap_or_default();
                     seen.join(&edits);
+                    seen.join(&self.shown_early);
                     log.append(edit(RunKind::AsSent, seen, Before::Lost, value.clone()));
                     log.restart(&source.seen, DotSet::only(dot), Some(attempt.id), stamp, value.clone());
                     logged.into_iter().for_each(|it| log.await_ids(&it.unarrived.intersection(&source.seen)));
@@ -221,8 +222,7 @@ impl Write {
                     let seen = DotSet::union([earlier, &edits].into_iter());
                     log.append(edit(RunKind::Retry, seen, base, value.clone()));
                 } else {
-                    let early = self.context.as_ref().and_then(Context::shown_early);
-                    let seen = DotSet::union([&with_edits()].into_iter().chain(early));
+                    let seen = DotSet::union([&with_edits(), &self.shown_early].into_iter());
                     log.append(edit(RunKind::AsSent, seen, base, value.clone()));
                 }
             }
