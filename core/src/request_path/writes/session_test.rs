@@ -116,6 +116,7 @@ fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
         // The creation now comes first, and Ada's last save adds only the jam to it.
         scene.deliver(c, b);
         assert_eq!(read_after(scene, b, &ben), None);
+        assert_eq!(patch(scene, b, "tea=", &ben.context, 1), None);
         scene.heal();
         assert_eq!(read_after(scene, b, &ben), Some(shown));
     }

@@ -46,7 +46,7 @@ impl Siblings {
         newest
     }
 
-    /// Returns the missing writes on which the `seen` edits after the checkpoint build: first those whose edits the document
+    /// Returns the missing writes on which the checkpoint or the `seen` edits build: first those whose edits the document
     /// shows, and then the others.
     ///
     /// Without a checkpoint, the first edit supplies a whole value, which has all that its client had seen. Another first
@@ -54,8 +54,10 @@ impl Siblings {
     pub(crate) fn missing_writes(&self, seen: &DotSet, now: Millis) -> (DotSet, DotSet) {
         let live = self.iter().filter(|(_, version)| self.has_edit_log() && !version.is_expired(now));
         let log = EditLog::union(live.map(|version| Part::of(version, None)).collect());
-        let runs = log.runs.iter().filter(|run| !run.kind.is_complete() && !log.covers(run.first));
-        let needed = DotSet::union(runs.filter(|run| seen.contains(run.first)).map(|run| &run.seen));
+        let is_later = |dot| log.checkpoint.as_ref().is_none_or(|it| !it.dots.contains(dot));
+        let runs = log.runs.iter().filter(|run| !run.kind.is_complete() && is_later(run.first));
+        let of_runs = runs.filter(|run| seen.contains(run.first)).map(|run| &run.seen);
+        let needed = DotSet::union(of_runs.chain(log.checkpoint.iter().map(|it| &it.awaited)));
         if needed.is_empty() {
             return Default::default();
         }
