@@ -97,10 +97,10 @@ impl GcMarkers {
         match gathered {
             KeyState::Causal(siblings) => gc_marker.without_dead(siblings).map(KeyState::Causal),
             KeyState::Lww(_) | KeyState::Lattice(_) => {
-                // The agreed state stays, because its repair tells a replica that it has missed the `Close`.
+                // The agreed state stays, because replicas may still hold it, and its repair can tell them of the `Close`.
                 let is_outdated = gc_marker.is_reaped()
-                    && !gc_marker.is_of(gathered)
-                    && gc_marker.filter(gathered) == Filtered::Covered;
+                    && gc_marker.filter(gathered) == Filtered::Covered
+                    && !gc_marker.has_versions_of(gathered);
                 is_outdated.then(|| KeyState::empty(gathered.kind()))
             }
             KeyState::Atomic(_) => None,

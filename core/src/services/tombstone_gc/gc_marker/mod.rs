@@ -381,6 +381,11 @@ impl GcMarker {
         state.digest() == self.digest
     }
 
+    /// Like [`GcMarker::is_of`], for a state without the Paxos state of checked writes, as a read has it.
+    pub(crate) fn has_versions_of(&self, state: &KeyState) -> bool {
+        self.is_of(state) || self.agreed().digest_of_versions() == state.digest()
+    }
+
     /// Returns the agreed state and fate of each round that removes all or part of `state`, to send to a peer
     /// that holds it.
     ///
