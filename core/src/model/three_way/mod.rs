@@ -104,6 +104,12 @@ impl Search<'_> {
         let common = left.intersection(right)?;
         // If each side has an attempt of one put, that put is part of what they share.
         let repeated = Vec::from_iter(self.attempts.repeated_in(&common, left, right));
+        // Writes that have not arrived are listed nowhere, and may be attempts of further requests that both sides have.
+        let is_awaited =
+            |side: &Lineage| !side.dots.minus(&common.dots).intersection(&self.state.awaited()).is_empty();
+        if !repeated.is_empty() && (is_awaited(left) || is_awaited(right)) {
+            return None;
+        }
         let sides = if repeated.is_empty() { &[][..] } else { &[left, right] };
         for side in sides {
             let mut shared = common.clone();
