@@ -53,6 +53,8 @@ pub(crate) struct Members {
     pub(crate) rebuilt_ranges: Option<Arc<RebuiltRanges>>,
     /// Whether this node is about to stop, and is handing off its hints.
     pub(crate) is_draining: bool,
+    /// Whether this node still has keys of which it is no longer a primary, and is handing them over.
+    pub(crate) is_handing_over: bool,
     /// This node's uptime, which no change of its clock affects.
     pub(crate) running_ms: u64,
 }

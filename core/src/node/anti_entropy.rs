@@ -22,6 +22,7 @@ impl Node {
             is_rebuilding: self.membership.is_rebuilding(),
             rebuilt_ranges: self.membership.rebuilt_ranges.clone(),
             is_draining: self.membership.drain.is_on(),
+            is_handing_over: self.transfers.is_handing_over(),
             running_ms: self.membership.running_ms(),
         }
     }

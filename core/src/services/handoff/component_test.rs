@@ -124,3 +124,16 @@ fn a_large_store_is_searched_rarely_but_replayed_at_once() {
     alone.step(|ctx, place| hints.woken(ctx, place));
     assert_eq!(hints.replaying_to(), [AWAY]);
 }
+
+#[test]
+fn a_former_copy_is_joined_while_it_is_handed_over() {
+    let (mut hints, mut alone, target, _) = fallback();
+    alone.members.is_handing_over = true;
+    for effect in alone.step(|ctx, place| hints.gather(ctx, place, &target, Recipient::Read(OpId(7)))) {
+        let Effect::Read { ticket, key } = effect else { panic!("{effect:?}") };
+        let read = Ok((key == target.storage_key).then(|| codec::record(&Fixture::state())));
+        alone.step(|ctx, place| hints.read(ctx, place, ticket, read));
+    }
+    let Some(Action::Gathered(_, Ok(gathered))) = hints.take_actions().pop() else { panic!("not gathered") };
+    assert_eq!(gathered.digest(), Fixture::state().digest());
+}

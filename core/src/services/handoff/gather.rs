@@ -38,7 +38,7 @@ pub(crate) fn fallback_key(target: &Target, primaries: &[NodeId]) -> Bytes {
 }
 
 impl Hints {
-    /// Reads and joins the hints of a key.
+    /// Reads and joins the hints of a key. A node that is handing over its former keys may still have a copy too.
     pub(crate) fn gather(
         &mut self,
         ctx: &mut StepContext,
@@ -58,25 +58,31 @@ impl Hints {
         }
         let id = HintId::of(&object);
         let former = self.stores.iter().filter(|(node, store)| !primaries.contains(node) && store.holds(id));
-        let targets = Vec::from_iter(primaries.iter().chain(former.map(|(node, _)| node)).copied());
-        let left = targets.len();
-        self.gathers.insert(gather, Gather { left, state, failed: None, wanted, object });
-        for primary in targets {
-            let ticket = self.tasks.ticket(ctx, Task::Part(gather));
-            ctx.effects.push(Effect::Read { ticket, key: storage_key::hint(primary, &target.storage_key) });
+        let targets = primaries.iter().chain(former.map(|(node, _)| node));
+        let mut keys = Vec::from_iter(targets.map(|node| storage_key::hint(*node, &object)));
+        keys.extend(place.members.is_handing_over.then(|| object.clone()));
+        self.gathers.insert(gather, Gather { left: keys.len(), state, failed: None, wanted, object });
+        for key in keys {
+            let ticket = self.tasks.ticket(ctx, Task::Part { gather, is_hint: storage_key::is_hint(&key) });
+            ctx.effects.push(Effect::Read { ticket, key });
         }
     }
 
-    /// Joins one hint that was read, and reports the result after the last one.
+    /// Joins one hint or copy that was read, and reports the result after the last one.
     pub(super) fn part_read(
         &mut self,
         ctx: &mut StepContext,
         gather: OpId,
+        is_hint: bool,
         result: Result<Option<Record>, StorageFailure>,
     ) {
         let Some(entry) = self.gathers.get_mut(&gather) else { return };
         entry.left -= 1;
         let part = match result {
+            // A damaged copy must not keep the hints from being used.
+            copy if !is_hint => {
+                Ok(copy.ok().flatten().and_then(|it| codec::state(&it).ok()).map(KeyState::without_consensus))
+            }
             Ok(None) => Ok(None),
             Ok(Some(record)) => record::hint(&record)
                 .and_then(|hint| hint.state.map(|state| codec::state(&state)).transpose())

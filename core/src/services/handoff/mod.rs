@@ -71,8 +71,8 @@ enum Task {
     Count,
     /// Reads a page of hints to replay.
     Page(PassId),
-    /// Reads one target's hint of a key that is being gathered.
-    Part(OpId),
+    /// Reads one target's hint of a key that is being gathered, or this node's former copy.
+    Part { gather: OpId, is_hint: bool },
     /// Reads the local state that a marker hint refers to.
     Own(OpId, Box<Target>),
     /// Removes hints that were delivered.
@@ -175,7 +175,7 @@ impl Hints {
         result: Result<Option<Record>, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Part(gather)) => self.part_read(ctx, gather, result),
+            Some(Task::Part { gather, is_hint }) => self.part_read(ctx, gather, is_hint, result),
             Some(Task::Own(op, of)) => self.marker_read(ctx, place, op, &of, result),
             Some(Task::Removed(..) | Task::Count | Task::Page(_)) | None => {}
         }
@@ -192,7 +192,7 @@ impl Hints {
         match self.tasks.remove(ticket) {
             Some(Task::Count) => self.count_page(ctx, result),
             Some(Task::Page(pass)) => self.page_read(ctx, place, pass, result),
-            Some(Task::Removed(..) | Task::Part(_) | Task::Own(..)) | None => {}
+            Some(Task::Removed(..) | Task::Part { .. } | Task::Own(..)) | None => {}
         }
     }
 

@@ -159,6 +159,11 @@ impl Transfers {
         }
     }
 
+    /// Returns whether a sweep has found keys that this node no longer holds, and waits for their primaries to store them.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.verification.as_ref().is_some_and(|it| it.purpose() == Purpose::Sweep && !it.batches.is_empty())
+    }
+
     fn is_nearly_full(&self) -> bool {
         let (stored, available) = (u128::from(self.disk.stored_bytes), u128::from(self.disk.available_bytes));
         stored * 100 > (stored + available) * u128::from(NEARLY_FULL_PERCENT)
