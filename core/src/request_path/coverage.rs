@@ -53,10 +53,14 @@ impl SessionWrites {
         }
     }
 
+    pub(crate) fn has_shown_early(&self) -> bool {
+        !self.shown_early.is_empty()
+    }
+
     /// Returns whether a document still waits for a write that it has shown early, and no longer shows its edit.
     pub(crate) fn is_hidden_in(&self, state: &KeyState, now: Millis) -> bool {
         let KeyState::Causal(siblings) = state else { return false };
-        !self.shown_early.is_empty()
+        self.has_shown_early()
             && !siblings
                 .missing_writes(&self.seen_with_early, now)
                 .1
@@ -77,7 +81,7 @@ impl SessionWrites {
 
     /// Returns whether the writes may exist only as hints.
     pub(crate) fn may_be_hints(&self) -> bool {
-        self.primary_copies == 0 || !self.shown_early.is_empty()
+        self.primary_copies == 0 || self.has_shown_early()
     }
 }
 

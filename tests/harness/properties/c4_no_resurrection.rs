@@ -19,13 +19,7 @@ pub fn has_overtaken(history: &History, put: Dot, edit: Dot) -> bool {
 
 pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };
-    for (dot, version) in siblings.visible() {
-        // An old disk can bring back a delete that was collected, as in `on_written`. No later context names it.
-        let is_collected =
-            history.dots.get(dot).is_some_and(|it| history.was_collected(it.key, *dot, it.stamp));
-        if is_collected && version.content.value().is_none() && version.expires_at.is_none() {
-            continue;
-        }
+    for (dot, _) in siblings.visible() {
         let seen_by = history.superseders.get(dot).map_or(&[][..], Vec::as_slice);
         let has_overtaken = |later: Dot| match siblings.values().find(|(live, _)| *live == later) {
             // A new put is checked here before the ledger has it, and again when it is sent or read.

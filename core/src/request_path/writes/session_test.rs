@@ -114,9 +114,11 @@ fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
         assert!(shown.ends_with("id=1 jam=1 tea=1"));
 
         // The creation now comes first, and Ada's last save adds only the jam to it.
-        scene.deliver(c, b);
-        assert_eq!(read_after(scene, b, &ben), None);
+        scene.cluster.blocked_links.clear();
+        scene.cluster.isolate(a);
+        scene.cluster.link(b, c, true);
         assert_eq!(patch(scene, b, "tea=", &ben.context, 1), None);
+        assert_eq!(read_after(scene, b, &ben), None);
         scene.heal();
         assert_eq!(read_after(scene, b, &ben), Some(shown));
     }

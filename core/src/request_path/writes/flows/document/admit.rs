@@ -2,13 +2,11 @@
 
 use super::stages::{Standing, Work};
 use super::{Document, FlowContext, Read, Stage, Step, Write, step_deadline};
-use crate::base::id::Millis;
 use crate::model::quorum::{Count, Scope};
 use crate::model::request::Problem;
 use crate::model::version::edit_log::EditLog;
 use crate::model::version::{Context, DotSet, KeyState, Lineage, Shown, Siblings};
 use crate::request_path::attempt::find_edit;
-use crate::request_path::coverage::SessionWrites;
 
 /// A put that may be a resend is merged all the same once its key has this many versions, so that the key stays writable.
 const UNMERGED_MAX: usize = 8;
@@ -46,8 +44,9 @@ impl Document {
         self.stage = Stage::Admitting { has_read: true };
         let seeks_session = !std::mem::replace(&mut self.has_sought_session, true);
         if seeks_session {
-            self.awaited_session =
-                cx.write.session(cx.cluster_view).filter(|session| is_lacking(session, state, cx.wall()));
+            // The patch's own read may yet hide an edit that was shown early.
+            let session = cx.write.session(cx.cluster_view);
+            self.awaited_session = session.filter(|it| !it.is_within(state) || it.has_shown_early());
         }
         if !has_read && let Some(read) = catch_up(cx, is_behind) {
             return Ok(Step::Read(read));
@@ -116,7 +115,11 @@ impl Document {
             // If a missing write is an earlier attempt, this value has the edit twice, and no join could undo that.
             return Err(Problem::Stale { missing: Vec::new() });
         }
-        if self.awaited_session.as_ref().is_some_and(|session| is_lacking(session, state, cx.wall())) {
+        if self
+            .awaited_session
+            .as_ref()
+            .is_some_and(|it| !it.is_within(state) || it.is_hidden_in(state, wall))
+        {
             // The patch would be concurrent with an earlier write of its own client, and could lose to it.
             return Err(Problem::Stale { missing: Vec::new() });
         }
@@ -128,10 +131,6 @@ impl Document {
         });
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())
     }
-}
-
-fn is_lacking(session: &SessionWrites, state: &KeyState, wall: Millis) -> bool {
-    !session.is_within(state) || session.is_hidden_in(state, wall)
 }
 
 /// Returns the missing writes that may be an earlier attempt of a put. Another client may have built on that attempt, and
