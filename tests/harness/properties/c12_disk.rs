@@ -142,7 +142,7 @@ impl DurableWrites {
             WriteOp::Put { key, record } => {
                 if let Some(fragments) = self.held.get(key)
                     && let (Some(promised), Ok(put)) = (folded(key, fragments), codec::state(record))
-                    && !covers(key, &put, &promised)
+                    && !covers(&put, &promised)
                 {
                     self.alternatives.entry(key.clone()).or_default().push(put);
                 }
@@ -182,7 +182,7 @@ impl DurableWrites {
                 None => KeyState::empty(promised.kind()),
             };
             let mut all = self.alternatives.get(key).into_iter().flatten().chain([&promised]);
-            if !all.any(|promised| covers(key, &state, promised)) {
+            if !all.any(|promised| covers(&state, promised)) {
                 return violated("C12", format!("{name} synced {promised:?}, but its disk has {state:?}"));
             }
         }
@@ -199,10 +199,9 @@ fn folded(key: &Bytes, fragments: &[Record]) -> Option<KeyState> {
     codec::state(&fold::fold(key, fragments).ok()?).ok()
 }
 
-/// Returns whether the disk's own fold of `promised` into `state` changes nothing, and no dot has two values.
-fn covers(key: &Bytes, state: &KeyState, promised: &KeyState) -> bool {
-    let both = folded(key, &[codec::record(state), codec::record(promised)]);
-    state.clone().sync(promised).is_empty() && both.is_some_and(|both| both.digest() == state.digest())
+fn covers(state: &KeyState, promised: &KeyState) -> bool {
+    let mut both = state.clone();
+    both.sync(promised).is_empty() && both.digest() == state.digest()
 }
 
 fn is_object(key: &Bytes) -> bool {
