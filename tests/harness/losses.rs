@@ -174,11 +174,6 @@ impl Losses {
         self.aged.iter().any(|aged| aged.node == node)
     }
 
-    /// Returns whether any machine has had a stale or corrupted disk.
-    pub fn any_has_aged(&self) -> bool {
-        !self.aged.is_empty()
-    }
-
     /// Returns whether a machine has lost power or its disk since `at_us`.
     pub fn any_power_loss_since(&self, at_us: u64) -> bool {
         self.power.iter().chain(&self.disks).any(|(at, _)| *at >= at_us)

@@ -19,7 +19,7 @@ pub fn has_overtaken(history: &History, put: Dot, edit: Dot) -> bool {
 
 pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };
-    for (dot, version) in siblings.visible() {
+    for (dot, _) in siblings.visible() {
         let seen_by = history.superseders.get(dot).map_or(&[][..], Vec::as_slice);
         let has_overtaken = |later: Dot| match siblings.values().find(|(live, _)| *live == later) {
             // A new put is checked here before the ledger has it, and again when it is sent or read.
@@ -30,14 +30,6 @@ pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
         };
         let mut known = seen_by.iter().filter(|later| siblings.seen().contains(**later));
         if let Some(later) = known.find(|later| !has_overtaken(**later)) {
-            // An old disk can still have a delete that the others have forgotten, so that no later context names it.
-            let is_delete = version.content.value().is_none() && version.expires_at.is_none();
-            let is_forgotten =
-                history.dots.get(dot).is_some_and(|it| history.was_collected(it.key, *dot, it.stamp));
-            if Exemption::ReplicaForgot.applies_if(is_delete && is_forgotten && history.losses.any_has_aged())
-            {
-                continue;
-            }
             let live = siblings.iter().any(|(other, _)| other == later);
             let property = if live { "C5" } else { "C4" };
             let (old, new) = (history.name(*dot), history.name(*later));
