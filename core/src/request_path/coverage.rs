@@ -23,8 +23,8 @@ pub(crate) struct SessionWrites {
     has_unknown: bool,
     primary_copies: u32,
     /// The writes whose edits a document has shown before they arrived. Any node may have them, or none.
-    shown_early: DotSet,
-    /// What the reads that have shown them had seen.
+    pub(crate) shown_early: DotSet,
+    /// What the reads that have shown them had seen. The reply to a patch does not say.
     seen_with_early: DotSet,
 }
 
@@ -47,8 +47,8 @@ impl SessionWrites {
     }
 
     pub(crate) fn add_shown_early(&mut self, context: &Context) {
-        if let Some(writes) = context.shown_early() {
-            self.shown_early.join(writes);
+        if !context.shown_early.is_empty() {
+            self.shown_early.join(&context.shown_early);
             self.seen_with_early.join(&context.seen);
         }
     }
@@ -60,12 +60,15 @@ impl SessionWrites {
     /// Returns whether a document still waits for a write that it has shown early, and no longer shows its edit.
     pub(crate) fn is_hidden_in(&self, state: &KeyState, now: Millis) -> bool {
         let KeyState::Causal(siblings) = state else { return false };
-        self.has_shown_early()
-            && !siblings
-                .missing_writes(&self.seen_with_early, now)
-                .1
-                .intersection(&self.shown_early)
-                .is_empty()
+        if !self.has_shown_early() {
+            return false;
+        }
+        let seen = if self.seen_with_early.is_empty() {
+            siblings.seen_or_inherited()
+        } else {
+            self.seen_with_early.clone()
+        };
+        !siblings.missing_writes(&seen, now).1.intersection(&self.shown_early).is_empty()
     }
 
     pub(crate) fn is_within(&self, state: &KeyState) -> bool {

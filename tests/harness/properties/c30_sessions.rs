@@ -36,7 +36,7 @@ pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Conte
     let mut missing = required.seen.minus(&shown.seen).minus(&removed.seen);
     if let Some(parent) = &shown.parent {
         // A document can contain a write whose own version has yet to arrive.
-        missing = missing.minus(&parent.lineage.dots);
+        missing = missing.minus(&parent.lineage.dots).minus(&shown.shown_early);
     }
     match missing.is_empty() {
         true => Ok(()),

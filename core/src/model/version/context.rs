@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   version 1           │ flags │ spans: actor 8 B, after, length … │ stamp or creation? │ lineage? │ value hash?
-//!                       │ required dot? │ ignored lineages … │ MAC 16 B
+//!                       │ required dot? │ tagged blocks … │ MAC 16 B
 //!   version 2 │ key id  │ the same
 //! ```
 //!
@@ -11,7 +11,7 @@
 //! any other key, keyspace or cluster. Version 1 is used until the cluster has signing keys, and derives its
 //! key from the cluster secret. Tokens are not encrypted, because their contents are not secret.
 
-use super::ancestry::lineage::LINEAGE_SPANS_MAX;
+use super::ancestry::lineage::{LINEAGE_SPANS_MAX, LONG_SPANS};
 use super::ancestry::seen_requests::SEEN_REQUESTS_MAX;
 use super::causal::fill::squeezed;
 use super::codec::{put_dot, read_dot};
@@ -31,7 +31,7 @@ pub const CONTEXT_BYTES_MAX: usize = 64 << 10;
 pub const SPANS_ALERT: usize = 32;
 /// An actor and two varints.
 const SPAN_BYTES_MAX: usize = 8 + 10 + 10;
-/// The rest of a token has less than 150 bytes.
+/// Writes that were shown early share the room of the lineage. The rest of a token has less than 150 bytes.
 const _: () =
     assert!((SPANS_MAX + SEEN_REQUESTS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 150 <= CONTEXT_BYTES_MAX);
 /// The format of tokens signed with the key derived from the cluster secret.
@@ -53,6 +53,8 @@ const MERGES_AT_WRITE: u8 = 32;
 const REQUIRES: u8 = 64;
 /// The keyspace is atomic. The client libraries read this flag, so it must keep its place.
 const ATOMIC: u8 = 128;
+/// The tag of the block that holds [`Context::shown_early`]. Lower tags begin a lineage, which is skipped.
+const SHOWN_EARLY: u8 = 3;
 const MAC_BYTES: usize = 16;
 /// Inputs to the MAC up to this length are hashed in one call.
 const SHORT_BYTES_MAX: usize = 192;
@@ -78,6 +80,8 @@ pub struct Context {
     /// The version into which the client's last write was merged. Its next read must include that version, but its
     /// next write must not replace it unmerged.
     pub requires: Option<Dot>,
+    /// The writes that had not arrived, although the client's document may have their edits.
+    pub shown_early: DotSet,
     /// Whether the keyspace merged at write. It only informs clients.
     pub merges_at_write: bool,
     /// Whether the keyspace is atomic, so that a dot is a revision. It only informs clients.
@@ -96,7 +100,7 @@ impl Context {
     /// Returns the context for a client that has seen all of `state` at the wall-clock time `now`. `shown`
     /// identifies the value that it was given, and is `None` if the keyspace keeps no ancestors.
     pub(crate) fn of_state(state: &KeyState, now: Millis, shown: Option<Shown>) -> Context {
-        let mut seen = state.seen();
+        let (mut seen, mut shown_early) = (state.seen(), DotSet::new());
         let parent = match (state, shown) {
             (KeyState::Causal(siblings), Some(shown)) if !state.is_unwritten() => {
                 // The client may later replace a version with a write whose lineage is another, as after a merge or
@@ -104,14 +108,14 @@ impl Context {
                 seen.join(&siblings.awaited());
                 siblings.logged_dots().for_each(|dots| seen.join(dots));
                 let mut lineage = Lineage::of_siblings(siblings);
-                if shown == Shown::Unknown && siblings.len() > 1 && siblings.has_edit_log() {
+                shown_early = if shown == Shown::Unknown && siblings.len() > 1 && siblings.has_edit_log() {
                     // A sibling that was stored as it was sent shows these edits, so its resolution may have them too.
-                    lineage.dots = siblings.edit_log(now).awaited().minus(&seen);
+                    siblings.edit_log(now).awaited().minus(&seen)
+                } else {
+                    siblings.missing_writes(&seen, now).0
+                };
+                if !shown_early.is_empty() {
                     lineage = lineage.with_few_dots();
-                } else if let (early, _) = siblings.missing_writes(&seen, now)
-                    && !early.is_empty()
-                {
-                    lineage = Lineage { dots: early, ..lineage }.with_few_dots();
                 }
                 Some(Box::new(Parent { lineage, shown }))
             }
@@ -129,6 +133,7 @@ impl Context {
             requests,
             marks,
             saw_deleted,
+            shown_early,
             ..Context::of(&seen, state)
         }
     }
@@ -175,22 +180,6 @@ impl Context {
             required.join(&parent.lineage.dots);
         }
         required
-    }
-
-    /// Returns the missing writes whose edits a document may have shown. Any other reader's lineage has a seen dot.
-    pub(crate) fn shown_early(&self) -> Option<&DotSet> {
-        let parent = self.parent.as_ref().filter(|it| self.merges_at_write && !it.lineage.follows_merge())?;
-        Some(&parent.lineage.dots).filter(|dots| !dots.is_empty() && dots.intersection(&self.seen).is_empty())
-    }
-
-    /// Removes those writes from the lineage, which then only identifies the client's value.
-    pub(crate) fn take_shown_early(&mut self) -> DotSet {
-        let has_some = self.shown_early().is_some();
-        self.parent
-            .as_mut()
-            .filter(|_| has_some)
-            .map(|it| std::mem::take(&mut it.lineage.dots))
-            .unwrap_or_default()
     }
 
     /// Returns the writes whose edits the client's value has.
@@ -438,6 +427,10 @@ impl SigningKey {
         if let Some(dot) = context.requires {
             put_dot(tokens, dot);
         }
+        if !context.shown_early.is_empty() {
+            tokens.extend_from_slice(&[SHOWN_EARLY]);
+            put_dots(tokens, &squeezed(&context.shown_early, std::iter::empty(), LONG_SPANS));
+        }
         let mac = mac(secret, keyspace, key, &tokens[begin..]);
         tokens.extend_from_slice(&mac);
     }
@@ -493,9 +486,12 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         _ => Shown::Value(reader.array("value hash")?),
     };
     let requires = if flags & REQUIRES != 0 { Some(read_dot(&mut reader)?) } else { None };
-    // A saved token may end with lineages that are not needed.
-    while lineage.is_some() && reader.remaining() > 0 {
-        Lineage::read(&mut reader)?;
+    let mut shown_early = DotSet::new();
+    while reader.remaining() > 0 {
+        match reader.u8("context block")? {
+            SHOWN_EARLY => shown_early = read_dots(&mut reader)?,
+            era_tag => drop(Lineage::read_after_tag(era_tag, &mut reader)?),
+        }
     }
     reader.end("context")?;
     let marks = SeenMarks::take(&mut lineage, &seen)?;
@@ -510,6 +506,7 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         marks,
         saw_deleted: flags & SAW_DELETED != 0,
         requires,
+        shown_early,
         merges_at_write,
         is_atomic: flags & ATOMIC != 0,
     })

@@ -321,7 +321,7 @@ impl Coordinator {
         for token in tokens.iter().filter(|_| !mutant!(ctx, SessionIgnored)) {
             let context = cluster_view.verify_context_token(target, token)?;
             coverage::require(&mut at_least, &context);
-            if context.shown_early().is_some() {
+            if !context.shown_early.is_empty() {
                 session.get_or_insert_default().add_shown_early(&context);
             }
         }

@@ -157,8 +157,6 @@ struct Write {
     request: Option<Request>,
     /// What the client had seen, or `None` for a blind write.
     context: Option<Context>,
-    /// The writes whose edits a document had shown the client before they arrived.
-    shown_early: DotSet,
     /// Set once a put has been merged: the context of a client that had read the inputs of the merge.
     merged_context: Option<Context>,
     /// The condition of a conditional write.
@@ -208,6 +206,8 @@ struct AppliedWrite {
     requests: SeenRequests,
     /// The version into which this write, or its client's previous one, was merged. The next put requires it.
     requires: Option<Dot>,
+    /// The writes that are still missing, although the client's document may have their edits.
+    shown_early: DotSet,
     siblings: u32,
 }
 
@@ -221,6 +221,7 @@ impl AppliedWrite {
             marks: SeenMarks::default(),
             requests: SeenRequests::default(),
             requires: None,
+            shown_early: DotSet::new(),
             siblings: siblings as u32,
         }
     }

@@ -98,7 +98,16 @@ fn read_after(scene: &mut Scene, node: usize, editor: &Editor) -> Option<String>
 
 #[test]
 fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
-    for ([a, b, c], saves) in ORDERS.into_iter().zip([false, true].into_iter().cycle()) {
+    let actions: [fn(&mut Scene, usize, &mut Editor); 4] = [
+        |_, _, _| {},
+        |scene, node, ben| scene.save(node, ben, "ben=1"),
+        |scene, node, ben| {
+            scene.update(node, "cy=1");
+            scene.save(node, ben, "ben=1");
+        },
+        |scene, node, ben| ben.context = patch(scene, node, "ben=1", &ben.context, 1).unwrap(),
+    ];
+    for ([a, b, c], act) in ORDERS.into_iter().zip(actions.into_iter().cycle()) {
         let scene = &mut Scene::new(&merge_at_write());
         scene.set_links(false);
         let mut ada = scene.read(a);
@@ -107,9 +116,7 @@ fn a_read_never_lacks_an_edit_that_was_shown_before_it_arrived() {
         scene.save(a, &mut ada, "tea=1");
         scene.save(b, &mut ada, "jam=1");
         let mut ben = scene.read(b);
-        if saves {
-            scene.save(b, &mut ben, "ben=1");
-        }
+        act(scene, b, &mut ben);
         let shown = read_after(scene, b, &ben).unwrap();
         assert!(shown.ends_with("id=1 jam=1 tea=1"));
 

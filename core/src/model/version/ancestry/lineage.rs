@@ -24,7 +24,7 @@ use bytes::{BufMut, BytesMut};
 /// coordinator, and so would tend to reach the lower limit during a failure.
 pub(in crate::model::version) const LINEAGE_SPANS_MAX: usize = 256;
 /// A lineage with more spans than this is replaced too, unless a version defers that.
-const LONG_SPANS: usize = 64;
+pub(in crate::model::version) const LONG_SPANS: usize = 64;
 
 /// The writes that a value descends from, including its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -191,7 +191,14 @@ impl Lineage {
     }
 
     pub(in crate::model::version) fn read(reader: &mut Reader) -> Result<Lineage, Malformed> {
-        let era = match reader.u8("era")? {
+        Lineage::read_after_tag(reader.u8("era")?, reader)
+    }
+
+    pub(in crate::model::version) fn read_after_tag(
+        tag: u8,
+        reader: &mut Reader,
+    ) -> Result<Lineage, Malformed> {
+        let era = match tag {
             0 => None,
             1 => Some(Era::Hash(reader.array("era")?)),
             2 => Some(Era::Submitted { merge: read_dot(reader)?, value: reader.u64("era")? }),

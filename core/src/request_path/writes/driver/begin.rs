@@ -46,7 +46,6 @@ impl Write {
             earlier: None,
             request: None,
             context,
-            shown_early: DotSet::new(),
             merged_context: None,
             condition: None,
             checked: None,
@@ -132,14 +131,13 @@ impl Writes {
             | Operation::GetOutcome(_) => return Ok(()),
         };
         let target = &admitted.target;
-        let mut context = context_of(cluster_view, target, &basis, &change, request.operation.is_patch())
+        let context = context_of(cluster_view, target, &basis, &change, request.operation.is_patch())
             .or_else(|problem| context_of_base(cluster_view, target, &request.operation, problem))?;
         check_base(context.as_ref(), &change)?;
         ctx.counters.writes += 1;
         let attempt = Attempt::new(&request, request_id, change.fingerprint());
         let mut write = Write {
             attempt: Some(attempt),
-            shown_early: context.as_mut().map(Context::take_shown_early).unwrap_or_default(),
             until_ms: cluster_view.membership.store_by_ms(&request, ctx.now, admitted.deadline),
             request: Some(request),
             condition: Condition::of(&basis, context.as_ref()),

@@ -205,6 +205,7 @@ impl Write {
             marks,
             saw_deleted,
             requires,
+            shown_early: applied_write.shown_early.clone(),
             ..Context::default()
         };
         cluster_view.context_token(&self.target, &context)

@@ -31,9 +31,7 @@ impl Write {
         let Operation::Put { basis: Basis::Context(token), .. } = &self.request.as_ref()?.operation else {
             return None;
         };
-        let mut context = self.seen().is_empty().then(|| Context::unverified(token))??;
-        context.take_shown_early();
-        Some(context)
+        self.seen().is_empty().then(|| Context::unverified(token))?
     }
 
     fn is_blind_or_delete(&self) -> bool {

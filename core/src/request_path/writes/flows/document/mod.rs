@@ -46,6 +46,8 @@ pub(crate) struct Document {
     has_sought_session: bool,
     /// The session of a patch, while this node may lack writes of it that another has.
     awaited_session: Option<Box<SessionWrites>>,
+    /// The writes that a patch's session has been shown early.
+    early_in_session: DotSet,
     stage: Stage,
 }
 
@@ -81,6 +83,7 @@ impl Document {
             has_read_quorum: false,
             has_sought_session: false,
             awaited_session: None,
+            early_in_session: DotSet::new(),
             stage: Stage::Admitting { has_read: write.condition.is_some() && write.checked.is_none() },
         }
     }
@@ -220,10 +223,19 @@ impl Document {
         else {
             unreachable!("only a client's put is merged");
         };
-        let AppliedWrite { issued, seen, parent, requires, .. } = applied_write;
+        let AppliedWrite { issued, seen, parent, requires, shown_early, .. } = applied_write;
         if write.earlier.is_some() {
             ctx.counters.merge_duplicates += 1;
             write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
+        }
+        let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
+        let known = siblings.seen_or_inherited();
+        let are_missing_lost = siblings.has_edit_log() && self.are_missing_lost(ctx, cluster_view, write);
+        // The reply takes the place of the client's earlier contexts, so its later reads must still show these edits.
+        let early = DotSet::union([&write.shown_early(), &self.early_in_session].into_iter());
+        if !early.is_empty() && !are_missing_lost && (write.edits_one_value() || write.is_patch()) {
+            let awaited = siblings.edit_log(cluster_view.membership.wall_time(ctx.now)).awaited();
+            *shown_early = early.intersection(&awaited).minus(&known);
         }
         // The client has no value to go on from. That of a duplicate rerun was not applied, and may have its edit twice.
         if write.is_patch() || (write.is_rerun() && write.earlier.is_some()) {
@@ -236,10 +248,8 @@ impl Document {
             _ => Shown::of(Some(value)),
         };
         shared.shown_values.insert(ctx.config, sent, value);
-        let KeyState::Causal(siblings) = state else { unreachable!("a keyspace has one kind") };
-        let known = siblings.seen_or_inherited();
         let mut missing = write.context.as_ref().map(Context::edits).unwrap_or_default().minus(&known);
-        if siblings.has_edit_log() && self.are_missing_lost(ctx, cluster_view, write) {
+        if are_missing_lost {
             // The client's next put need not look for them again.
             (*seen, self.client_seen) = (seen.minus(&missing), self.client_seen.minus(&missing));
             missing = DotSet::new();
@@ -257,11 +267,6 @@ impl Document {
             *requires = Some(issued.dot);
         } else if let Some(parent) = parent {
             parent.shown = sent;
-            // The client's value still has the edits that its read has shown early.
-            if write.edits_one_value() && !write.shown_early.is_empty() {
-                let awaited = siblings.edit_log(cluster_view.membership.wall_time(ctx.now)).awaited();
-                parent.lineage.dots.join(&write.shown_early.intersection(&awaited).minus(&known));
-            }
             // A put that stays a sibling does not replace the merge that has its editor's earlier save.
             let earlier =
                 write.context.as_ref().and_then(|it| it.requires).filter(|_| siblings.has_edit_log());
@@ -278,6 +283,10 @@ fn step_deadline(cx: &FlowContext) -> Millis {
 impl Write {
     fn parent(&self) -> Option<&Parent> {
         self.stored_context()?.parent.as_deref()
+    }
+
+    fn shown_early(&self) -> DotSet {
+        self.context.as_ref().map(|it| it.shown_early.clone()).unwrap_or_default()
     }
 
     /// Returns whether this is an update whose function has run again after an uncertain attempt.

@@ -179,7 +179,12 @@ impl Write {
     fn append(&self, log: &mut EditLog, source: &Source, attempt: Attempt, issued: Issued, value: &Bytes) {
         let Issued { dot, previous, stamp } = issued;
         let edits = self.context.as_ref().map(Context::edits).unwrap_or_default();
-        let with_edits = || DotSet::union([&source.known, &edits].into_iter());
+        let mut early = self.shown_early();
+        if !early.is_empty() && source.is_joined && edits.within(&source.known) {
+            // The log has the edits that showed them, and so knows whether they may still arrive.
+            early = early.intersection(&log.awaited());
+        }
+        let as_sent = || DotSet::union([&source.known, &edits, &early].into_iter());
         let edit = |kind, seen, before, after| Edit { attempt, previous, kind, stamp, seen, before, after };
         let kind = if self.checked.is_some() { RunKind::Checked } else { RunKind::Merged };
         let logged = self.logged.as_deref();
@@ -191,14 +196,14 @@ impl Write {
                     log.add_snapshot(tips, value);
                 }
                 log.append(match logged.and_then(|it| it.as_sent.clone()).filter(|_| source.is_joined) {
-                    Some((base, sent)) => edit(RunKind::AsSent, with_edits(), base, sent),
+                    Some((base, sent)) => edit(RunKind::AsSent, as_sent(), base, sent),
                     None => edit(kind, source.known.clone(), Before::Value(before), value.clone()),
                 });
             }
             Previous::Absent => {
                 let deleted = if source.is_joined { &source.known } else { &source.seen };
                 log.delete_all(deleted);
-                let seen = with_edits();
+                let seen = DotSet::union([&source.known, &edits].into_iter());
                 let kind = if seen.is_empty() { kind } else { RunKind::Successor };
                 log.append(edit(kind, seen, Before::Nothing, value.clone()));
             }
@@ -211,19 +216,15 @@ impl Write {
                 let is_resolution = shown == Some(Shown::Unknown)
                     || (base == Before::Lost && source.replaces_values() && edits.within(&source.seen));
                 if is_resolution || log.is_forked() {
-                    let mut seen =
-                        self.parent().map(|parent| parent.lineage.dots.clone()).unwrap_or_default();
-                    seen.join(&edits);
-                    seen.join(&self.shown_early);
+                    let seen = DotSet::union([&edits, &early].into_iter());
                     log.append(edit(RunKind::AsSent, seen, Before::Lost, value.clone()));
                     log.restart(&source.seen, DotSet::only(dot), Some(attempt.id), stamp, value.clone());
                     logged.into_iter().for_each(|it| log.await_ids(&it.unarrived.intersection(&source.seen)));
                 } else if let Some(earlier) = logged.and_then(|it| it.follows_only.as_ref()) {
-                    let seen = DotSet::union([earlier, &edits].into_iter());
+                    let seen = DotSet::union([earlier, &edits, &early].into_iter());
                     log.append(edit(RunKind::Retry, seen, base, value.clone()));
                 } else {
-                    let seen = DotSet::union([&with_edits(), &self.shown_early].into_iter());
-                    log.append(edit(RunKind::AsSent, seen, base, value.clone()));
+                    log.append(edit(RunKind::AsSent, as_sent(), base, value.clone()));
                 }
             }
         }
