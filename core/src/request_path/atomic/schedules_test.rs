@@ -293,6 +293,22 @@ fn a_denied_put_never_appears() {
 }
 
 #[test]
+fn a_checked_write_is_decided_although_all_its_replicas_restart() {
+    for policy in [Policy::Siblings, Policy::Lww] {
+        let mut cluster = cluster(policy);
+        leave_put_unfinished(&mut cluster);
+        let (object, accepted) = (object(&cluster), cluster.disks[0][&object(&cluster)].clone());
+        for node in 0..3 {
+            // Anti-entropy spreads an open proposal.
+            cluster.disks[node].insert(object.clone(), accepted.clone());
+            cluster.boot(node);
+        }
+        cluster.run_for(10_000);
+        assert_eq!(values(&cluster.get(0, LEVEL)), ["mine"]);
+    }
+}
+
+#[test]
 fn a_promise_moves_with_its_key() {
     let leaver = leave_put_unfinished(&mut cluster(Policy::Atomic));
     let mut cluster = cluster(Policy::Atomic);

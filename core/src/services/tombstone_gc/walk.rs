@@ -7,8 +7,8 @@
 //!   a repaired range                ─▶ that range, whose keys bypassed the write path
 //! ```
 //!
-//! The walk adds notes to `index`, finds lattices that need merging, and tells `roll_call` which actors the
-//! contexts name.
+//! The walk adds notes to `index`, finds open proposals and lattices that need merging, and tells `roll_call` which
+//! actors the contexts name.
 //!
 //! The stored position lets a node that restarts often still reach every key. Treating every slot as due after a
 //! restart would read the keys twice, because the walk is needed for dead actors and lattices anyway.
@@ -19,6 +19,7 @@ use crate::base::id::Millis;
 use crate::model::pass::Pass;
 use crate::model::storage_key;
 use crate::model::target::Target;
+use crate::model::version::acceptor::UNFINISHED_MS;
 use crate::model::version::codec;
 use crate::protocol::event::{Durability, Effect, Record, ScanPage, StorageFailure};
 use crate::runtime::step::{PageSize, StepContext};
@@ -194,7 +195,12 @@ impl TombstoneGc {
                 continue;
             };
             self.roll_call.walked(Some(&state));
-            self.actions.push(Action::Found(Target::new(entry, &key), Box::new(state)));
+            let target = Target::new(entry, &key);
+            // The timer that would have closed the proposal may have been lost in a restart.
+            if state.open_proposal().is_some() && cluster_view.collects(&target) {
+                self.index.note(&storage_key, Note::of(&storage_key, ctx.now.after(UNFINISHED_MS)));
+            }
+            self.actions.push(Action::Found(target, Box::new(state)));
         }
         if let Some((at, _)) = self.walk.ranges.last_mut() {
             *at = page.next.unwrap_or(to);
