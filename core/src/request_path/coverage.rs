@@ -24,8 +24,10 @@ pub(crate) struct SessionWrites {
     primary_copies: u32,
     /// The writes whose edits a document has shown before they arrived. Any node may have them, or none.
     pub(crate) shown_early: DotSet,
-    /// What the reads that have shown them had seen. The reply to a patch does not say.
+    /// What the reads that have shown them had seen.
     seen_with_early: DotSet,
+    /// Whether that is incomplete, because the reply to a patch does not say.
+    has_early_patch: bool,
 }
 
 impl SessionWrites {
@@ -50,6 +52,7 @@ impl SessionWrites {
         if !context.shown_early.is_empty() {
             self.shown_early.join(&context.shown_early);
             self.seen_with_early.join(&context.seen);
+            self.has_early_patch |= context.seen.is_empty();
         }
     }
 
@@ -63,11 +66,8 @@ impl SessionWrites {
         if !self.has_shown_early() {
             return false;
         }
-        let seen = if self.seen_with_early.is_empty() {
-            siblings.seen_or_inherited()
-        } else {
-            self.seen_with_early.clone()
-        };
+        let seen =
+            if self.has_early_patch { siblings.seen_or_inherited() } else { self.seen_with_early.clone() };
         !siblings.missing_writes(&seen, now).1.intersection(&self.shown_early).is_empty()
     }
 

@@ -46,7 +46,6 @@ impl Document {
         if seeks_session {
             // The patch's own read may yet hide an edit that was shown early.
             let session = cx.write.session(cx.cluster_view);
-            self.early_in_session = session.as_ref().map(|it| it.shown_early.clone()).unwrap_or_default();
             self.awaited_session = session.filter(|it| !it.is_within(state) || it.has_shown_early());
         }
         if !has_read && let Some(read) = catch_up(cx, is_behind) {

@@ -46,8 +46,6 @@ pub(crate) struct Document {
     has_sought_session: bool,
     /// The session of a patch, while this node may lack writes of it that another has.
     awaited_session: Option<Box<SessionWrites>>,
-    /// The writes that a patch's session has been shown early.
-    early_in_session: DotSet,
     stage: Stage,
 }
 
@@ -83,7 +81,6 @@ impl Document {
             has_read_quorum: false,
             has_sought_session: false,
             awaited_session: None,
-            early_in_session: DotSet::new(),
             stage: Stage::Admitting { has_read: write.condition.is_some() && write.checked.is_none() },
         }
     }
@@ -232,7 +229,10 @@ impl Document {
         let known = siblings.seen_or_inherited();
         let are_missing_lost = siblings.has_edit_log() && self.are_missing_lost(ctx, cluster_view, write);
         // The reply takes the place of the client's earlier contexts, so its later reads must still show these edits.
-        let early = DotSet::union([&write.shown_early(), &self.early_in_session].into_iter());
+        let mut early = write.shown_early();
+        if let Some(session) = write.session(cluster_view) {
+            early.join(&session.shown_early);
+        }
         if !early.is_empty() && !are_missing_lost && (write.edits_one_value() || write.is_patch()) {
             let awaited = siblings.edit_log(cluster_view.membership.wall_time(ctx.now)).awaited();
             *shown_early = early.intersection(&awaited).minus(&known);
