@@ -114,9 +114,6 @@ impl Reads {
         };
         if let Ok(state) = state {
             read.merged = state;
-            if let KeyState::Causal(siblings) = &mut read.merged {
-                siblings.drop_replaced_attempts();
-            }
         }
         read.quorum.add_own(answer, read.has_value());
         let unread_loggers = read.unread_loggers().count();

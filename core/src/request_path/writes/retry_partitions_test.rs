@@ -189,12 +189,12 @@ fn a_retry_with_another_context_covers_its_attempt() {
 }
 
 #[test]
-fn a_get_lacks_a_replaced_attempt_that_a_disk_has_folded_in() {
+fn a_disk_that_folds_two_copies_drops_a_replaced_attempt() {
     let (mut cluster, [_, second]) = store_twice(true);
     context_of(cluster.put(1, Level::One, "v2", second));
     let key = cluster.disks[0].keys().find(|key| storage_key::parse_object(key).is_some()).unwrap().clone();
     let folded = fold(&key, &[1, 0].map(|node| cluster.disks[node][&key].clone())).unwrap();
-    assert_eq!(codec::state(&folded).unwrap().versions().0, 2);
+    assert_eq!(codec::state(&folded).unwrap().versions().0, 1);
     cluster.disks[0].insert(key, folded);
     assert_eq!(values(&cluster.get(0, Level::One)), ["v2"]);
 }

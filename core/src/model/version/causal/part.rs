@@ -2,7 +2,7 @@
 //! siblings that it leaves unchanged (docs/decisions/request-cost.md).
 
 use crate::base::id::Dot;
-use crate::model::version::{DotSet, Siblings};
+use crate::model::version::{DotSet, FIRST_ATTEMPTS, Siblings};
 
 impl Siblings {
     /// Returns the part of this state that has only seen `seen`, if that leaves out at least half of its bytes.
@@ -25,7 +25,10 @@ impl Siblings {
         if seen.is_empty() || self.consensus != older.consensus {
             return None;
         }
-        let part = self.part(seen)?;
+        // A disk may fold parts without the rest, which alone can tell whether an attempt was replaced.
+        let names_attempts =
+            |part: &Siblings| part.done().iter().len() > 0 || part.seen().last(FIRST_ATTEMPTS) > 0;
+        let part = self.part(seen).filter(|part| !names_attempts(part))?;
         let mut merged = part.clone();
         let is_exact =
             merged.fold(older).is_empty() && merged.seen() == self.seen() && merged.iter().eq(self.iter());

@@ -168,14 +168,17 @@ impl Siblings {
         reused
     }
 
-    /// Removes the versions of whose request a write has replaced another attempt. Only a fold leaves any.
-    pub(crate) fn drop_replaced_attempts(&mut self) {
+    /// Removes the versions of whose request a write has replaced another attempt.
+    fn drop_replaced_attempts(&mut self) {
         self.remove(&self.replaced_attempts());
     }
 
-    /// Merges an older stored fragment of the same copy into this one. Unlike [`Siblings::sync`], it removes no
-    /// duplicate attempts: that takes the whole state, and the disk must return what was written.
+    /// Merges an older stored fragment of the same copy into this one, like [`Siblings::sync`]. A vote has seen nothing,
+    /// and leaves the versions exactly as they were written.
     pub(crate) fn fold(&mut self, other: &Siblings) -> Vec<Dot> {
+        if !self.seen.is_empty() && !other.seen.is_empty() {
+            return self.sync(other);
+        }
         let length = self.requests_kept_with(other);
         let reused = self.join(other);
         self.done.keep_newest(length);
