@@ -374,11 +374,17 @@ impl Proposer {
     /// Repeats the attempt after a random time, so that two proposers do not keep outbidding each other.
     pub(super) fn back_off(&mut self, ctx: &mut StepContext, mut round: Box<Round>) {
         self.requeue(&round.target, std::mem::take(&mut round.batch));
+        let attempt_ms = ctx.now.since(round.began_at);
         let mut longest_ms = BACKOFF_MS << round.failures.min(DOUBLINGS_MAX);
         if round.failures >= QUICK_BACKOFFS {
-            longest_ms = (BACKOFF_ATTEMPTS * ctx.now.since(round.began_at)).clamp(longest_ms, BACKOFF_MS_MAX);
+            longest_ms = (BACKOFF_ATTEMPTS * attempt_ms).clamp(longest_ms, BACKOFF_MS_MAX);
         }
-        let backoff_ms = ctx.random_below(longest_ms);
+        // A rival that has outbid an `Accept` may need as long as this attempt took to send its own. A single failure
+        // is more often caused by an old promise.
+        let has_rival = round.failures > 0
+            && matches!(&round.stage, Stage::Voting(tally) if matches!(tally.phase, Phase::Accept(_)));
+        let shortest_ms = if has_rival { attempt_ms.min(BACKOFF_MS_MAX) } else { 0 };
+        let backoff_ms = ctx.random_below(longest_ms).max(shortest_ms);
         (round.stage, round.writer, round.failures) = (Stage::Backoff, None, round.failures + 1);
         let op = ctx.op();
         self.wait(ctx, op, round, backoff_ms);
