@@ -70,7 +70,7 @@ impl Trial {
     fn act(&mut self) -> bool {
         let [from, to] = [(); 2].map(|()| self.random.random_range(0..self.columns.len()));
         let at = self.random.random_range(0..self.columns[from].len());
-        let action = self.random.random_range(0..6);
+        let action = self.random.random_range(0..7);
         match action {
             0 => self.columns[from][at].count += 10,
             1 => drop(self.columns[from].remove(at)),
@@ -81,12 +81,13 @@ impl Trial {
             3 => self.columns[from].shuffle(&mut self.random),
             _ => {
                 let mut card = self.columns[from].remove(at);
-                card.count += if action == 5 { 10 } else { 0 };
+                card.count += if action >= 5 { 10 } else { 0 };
+                card.title += if action == 6 { 100 } else { 0 };
                 let at = self.random.random_range(0..=self.columns[to].len());
                 self.columns[to].insert(at, card);
             }
         }
-        action == 5 || self.has_repeats
+        action >= 5 || self.has_repeats
     }
 }
 
@@ -102,8 +103,9 @@ fn actions_are_exact_or_refused() {
             trial.columns.push(column);
         }
         let (stored, encoded) = (trial.text(true), trial.text(false));
-        let actions = if has_ids || !is_typed { 3 } else { 1 };
-        let is_doubtful = (0..actions).filter(|_| trial.act()).count() > 0 && !has_ids;
+        let actions = if has_ids || !is_typed { 3 } else { 1 + seed % 3 };
+        let needs_ids = (0..actions).filter(|_| trial.act()).count() > 0 || (is_typed && actions > 1);
+        let is_doubtful = needs_ids && !has_ids;
         let (edited, expected) = (trial.text(false), trial.text(true));
         // Nothing shows that cards which look alike have changed places.
         let mut cards = Vec::from_iter(encoded.split(['{', '}']).filter(|part| part.contains("title")));

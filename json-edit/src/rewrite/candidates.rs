@@ -4,7 +4,7 @@
 //! so they never carry data with them, but can get the edit refused.
 
 use super::decoding::{Change, Decoding};
-use super::objects::{Hashes, id, index, is_empty, label, namesakes};
+use super::objects::{Hashes, id, index, is_empty, keeps_little, label, namesakes};
 use super::origins::Origins;
 use crate::{Budget, Error};
 use merganser_json::{Kind, Value, identifier};
@@ -76,7 +76,13 @@ impl<'a> Candidates<'a> {
     ) -> Result<Candidates<'a>, Error> {
         let mut all = Candidates::default();
         all.note_written(origins, edited);
-        all.add(&origins.decoding, &origins.successors(edited), origins.decoding.root, false, budget)?;
+        all.add(
+            &origins.decoding,
+            &origins.successors(edited),
+            origins.decoding.root,
+            (false, false),
+            budget,
+        )?;
         Ok(all)
     }
 
@@ -92,7 +98,7 @@ impl<'a> Candidates<'a> {
         decoding: &Decoding<'a>,
         successors: &[Option<Value<'a>>],
         value: Value<'a>,
-        is_owned: bool,
+        (is_owned, is_element): (bool, bool),
         budget: &mut Budget,
     ) -> Result<(), Error> {
         if !value.is_container() || decoding.stored(value).is_none() {
@@ -115,10 +121,15 @@ impl<'a> Candidates<'a> {
             }
         }
         if value.kind() == Kind::Object && fate != Fate::Kept {
+            // Another element may have moved to its place.
+            let successor = successor.filter(|&new| !(is_element && keeps_little(value, new)));
             self.add_object(decoding, value, successor, is_owned, budget)?;
         }
         let is_owned = is_owned || (fate == Fate::Gone && id(value).is_some());
-        value.children().try_for_each(|child| self.add(decoding, successors, child, is_owned, budget))
+        let is_array = value.kind() == Kind::Array;
+        value
+            .children()
+            .try_for_each(|child| self.add(decoding, successors, child, (is_owned, is_array), budget))
     }
 
     fn add_object(
@@ -247,11 +258,13 @@ impl<'a> Candidates<'a> {
         let &Query { edited, place, in_place, .. } = query;
         let own_label = label(edited).map(xxh3_64);
         let has_kept_label = own_label.is_some() && place.and_then(label).map(xxh3_64) == own_label;
+        let is_displaced = around.is_array && place.is_some_and(|place| keeps_little(place, edited));
         if let Some(place) = place.filter(|&place| decoding.loss(place) != 0) {
             // Only its position says that an element which has kept none of several values is the same one.
             let is_replaced =
                 in_place == 0 && (label(place).is_some() || (around.is_array && query.values.len() > 1));
             if is_replaced
+                || is_displaced
                 || identifier::differ(place, edited)
                 || self.written.contains(&xxh3_64(place.text()))
             {
@@ -282,7 +295,7 @@ impl<'a> Candidates<'a> {
             }
         }
 
-        if in_place == 0 && !has_kept_label {
+        if (in_place == 0 && !has_kept_label) || is_displaced {
             let may_be_owned = place.is_none() && !around.has_new_owner;
             let mut vanished = self.listed(Some(&self.vanished), budget)?;
             vanished.retain(|other| (may_be_owned || !other.is_owned) && query.has_shape_of(other));
@@ -336,7 +349,9 @@ impl Query<'_> {
         let (shared, count) = (self.values.shared(&other.values), other.values.len());
         let has_enough = 2 * shared > count
             || (2 * shared == count && self.in_place == 0 && (self.place.is_some() || !other.is_owned));
-        has_enough && shared > other.kept_values && shared >= self.in_place
+        // If each has half, the other may as well have moved here and left its place to a new one.
+        let is_tie = 2 * shared == count && shared == other.kept_values && self.place.is_none();
+        has_enough && (shared > other.kept_values || is_tie) && shared >= self.in_place
     }
 }
 

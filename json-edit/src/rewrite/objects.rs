@@ -50,6 +50,24 @@ pub(super) fn may_become(before: Value<'_>, after: Value<'_>) -> bool {
     id(before).is_none_or(|old| id(after).is_some_and(|new| old.text() == new.text()))
 }
 
+/// Returns whether an object has lost its label, if it had one, and most of several values. In an array, only its
+/// position then says that it is the same object.
+pub(super) fn keeps_little(before: Value<'_>, after: Value<'_>) -> bool {
+    if label(before).is_some_and(|it| label(after) == Some(it)) {
+        return false;
+    }
+    let (mut kept, mut lost) = (0, 0);
+    for (old, new) in namesakes(before, after).filter(|&(old, _)| !is_blank(old)) {
+        match new {
+            Some(new) if new.text() == old.text() => kept += 1,
+            // It may have been edited inside.
+            Some(_) if old.is_container() => {}
+            _ => lost += 1,
+        }
+    }
+    lost > kept.max(1)
+}
+
 /// Returns each member of `one`, with the member of `other` that has its name.
 pub(super) fn namesakes<'a, 'b>(
     one: Value<'a>,
