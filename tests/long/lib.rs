@@ -3,7 +3,7 @@
 //! | Value | Run |
 //! |---|---|
 //! | unset or `0` | The quick run of `cargo test`. |
-//! | `1` | The long run of `.ci/run`, with all mutants and regression seeds. |
+//! | `1` | The long run of `.ci/run long simulation`, with all mutants and regression seeds. |
 //! | `all` | The exhaustive run of `.ci/run --all`, with the whole seed sweeps. |
 //!
 //! It is not a Cargo feature, so that all runs use the same build. Prefer [`scaled`], which keeps a test in the
