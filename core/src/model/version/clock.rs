@@ -183,6 +183,14 @@ impl DotSet {
         earlier.fold(self.clone(), |later, earlier| later.minus(&earlier))
     }
 
+    /// Returns the highest dot of each actor.
+    pub(crate) fn tips(&self) -> DotSet {
+        let lasts = self.spans.chunk_by(|one, next| one.actor == next.actor).filter_map(<[Span]>::last);
+        let mut tips = DotSet::new();
+        lasts.for_each(|span| tips.push(Span { after: span.upto - 1, ..*span }));
+        tips
+    }
+
     /// Returns the number of distinct actors.
     pub fn actors(&self) -> usize {
         let first = |index: &usize| *index == 0 || self.spans[index - 1].actor != self.spans[*index].actor;

@@ -31,7 +31,7 @@ pub const CONTEXT_BYTES_MAX: usize = 64 << 10;
 pub const SPANS_ALERT: usize = 32;
 /// An actor and two varints.
 const SPAN_BYTES_MAX: usize = 8 + 10 + 10;
-/// Writes that were shown early share the room of the lineage. The rest of a token has less than 150 bytes.
+/// The tagged blocks share the room of the lineage. The rest of a token has less than 150 bytes.
 const _: () =
     assert!((SPANS_MAX + SEEN_REQUESTS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 150 <= CONTEXT_BYTES_MAX);
 /// The format of tokens signed with the key derived from the cluster secret.
@@ -53,8 +53,10 @@ const MERGES_AT_WRITE: u8 = 32;
 const REQUIRES: u8 = 64;
 /// The keyspace is atomic. The client libraries read this flag, so it must keep its place.
 const ATOMIC: u8 = 128;
-/// The tag of the block that holds [`Context::shown_early`]. Lower tags begin a lineage, which is skipped.
+/// The tags of the blocks that hold [`Context::shown_early`] and [`Context::saves`]. Lower tags begin a lineage, which
+/// is skipped.
 const SHOWN_EARLY: u8 = 3;
+const SAVES: u8 = 4;
 const MAC_BYTES: usize = 16;
 /// Inputs to the MAC up to this length are hashed in one call.
 const SHORT_BYTES_MAX: usize = 192;
@@ -82,6 +84,9 @@ pub struct Context {
     pub requires: Option<Dot>,
     /// The writes that had not arrived, although the client's document may have their edits.
     pub shown_early: DotSet,
+    /// An editor's last save at each earlier coordinator. The version that it `requires` follows them, but a node may
+    /// have them without that version.
+    pub saves: DotSet,
     /// Whether the keyspace merged at write. It only informs clients.
     pub merges_at_write: bool,
     /// Whether the keyspace is atomic, so that a dot is a revision. It only informs clients.
@@ -427,9 +432,11 @@ impl SigningKey {
         if let Some(dot) = context.requires {
             put_dot(tokens, dot);
         }
-        if !context.shown_early.is_empty() {
-            tokens.extend_from_slice(&[SHOWN_EARLY]);
-            put_dots(tokens, &squeezed(&context.shown_early, std::iter::empty(), LONG_SPANS));
+        for (tag, dots) in [(SHOWN_EARLY, &context.shown_early), (SAVES, &context.saves)] {
+            if !dots.is_empty() {
+                tokens.extend_from_slice(&[tag]);
+                put_dots(tokens, &squeezed(dots, std::iter::empty(), LONG_SPANS));
+            }
         }
         let mac = mac(secret, keyspace, key, &tokens[begin..]);
         tokens.extend_from_slice(&mac);
@@ -486,10 +493,11 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         _ => Shown::Value(reader.array("value hash")?),
     };
     let requires = if flags & REQUIRES != 0 { Some(read_dot(&mut reader)?) } else { None };
-    let mut shown_early = DotSet::new();
+    let (mut shown_early, mut saves) = (DotSet::new(), DotSet::new());
     while reader.remaining() > 0 {
         match reader.u8("context block")? {
             SHOWN_EARLY => shown_early = read_dots(&mut reader)?,
+            SAVES => saves = read_dots(&mut reader)?,
             era_tag => drop(Lineage::read_after_tag(era_tag, &mut reader)?),
         }
     }
@@ -507,6 +515,7 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
         saw_deleted: flags & SAW_DELETED != 0,
         requires,
         shown_early,
+        saves,
         merges_at_write,
         is_atomic: flags & ATOMIC != 0,
     })

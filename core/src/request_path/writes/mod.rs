@@ -208,6 +208,8 @@ struct AppliedWrite {
     requires: Option<Dot>,
     /// The writes that are still missing, although the client's document may have their edits.
     shown_early: DotSet,
+    /// The client's last save at each earlier coordinator.
+    saves: DotSet,
     siblings: u32,
 }
 
@@ -222,6 +224,7 @@ impl AppliedWrite {
             requests: SeenRequests::default(),
             requires: None,
             shown_early: DotSet::new(),
+            saves: DotSet::new(),
             siblings: siblings as u32,
         }
     }

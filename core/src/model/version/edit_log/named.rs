@@ -25,17 +25,6 @@ impl EditLog {
 }
 
 impl Siblings {
-    /// Returns the writes that a context names by their edit ids, as an editor's does its saves. Creations are left out.
-    pub(crate) fn saves_of(&self, context: &Context) -> DotSet {
-        let mut saves = DotSet::new();
-        for version in self.iter().filter(|(_, version)| version.log.is_some()) {
-            let log = Part::of(version, None).log;
-            let named = log.attempts.iter().filter(|it| context.requests.contains_edit(it.id));
-            named.filter(|it| !log.is_creation(it.dot)).for_each(|it| saves.join(&DotSet::only(it.dot)));
-        }
-        saves
-    }
-
     /// Returns the ids of the last `count` edits of each actor that a client has `seen`. With each come its age in edits
     /// and, if it may be a creation, the id of its request.
     pub(in crate::model::version) fn newest_edits(

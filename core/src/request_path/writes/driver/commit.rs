@@ -127,19 +127,9 @@ impl Writes {
         );
         let flow_context = &mut FlowContext { ctx, cluster_view, shared: &mut self.shared, op, write };
         preparing.flow.prepare_reply(flow_context, state, &mut applied_write);
-        // An editor has seen its own edits, although its context does not cover the merged versions.
-        let own_edit =
-            write.edit.filter(|_| applied_write.requires.is_some() && applied_write.parent.is_some());
-        let seen = match (state, &write.context) {
-            (KeyState::Causal(siblings), Some(context))
-                if own_edit.is_some() && context.requires.is_some() =>
-            {
-                &DotSet::union([&applied_write.seen, &siblings.saves_of(context)].into_iter())
-            }
-            _ => &applied_write.seen,
-        };
-        applied_write.requests = state.seen_requests(applied_write.parent.as_deref(), seen);
-        if let Some(edit) = own_edit {
+        applied_write.requests = state.seen_requests(applied_write.parent.as_deref(), &applied_write.seen);
+        if let (Some(edit), Some(_), Some(_)) = (write.edit, applied_write.requires, &applied_write.parent) {
+            // An editor has seen its own edit, although its context does not cover the merged version.
             applied_write.requests.add_edit(edit);
         }
         if write.checked.is_some() {

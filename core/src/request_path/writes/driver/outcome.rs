@@ -206,6 +206,7 @@ impl Write {
             saw_deleted,
             requires,
             shown_early: applied_write.shown_early.clone(),
+            saves: applied_write.saves.clone(),
             ..Context::default()
         };
         cluster_view.context_token(&self.target, &context)

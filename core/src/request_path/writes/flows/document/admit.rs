@@ -126,7 +126,10 @@ impl Document {
         cx.write.inputs = Some(Box::new(siblings.clone()));
         cx.write.logged.get_or_insert_default().follows_only = may_be_awaited.then(|| {
             let mut earlier = log.before_awaiting(&awaited, &known);
-            cx.write.context.iter().for_each(|context| earlier.join(&log.named_in(context)));
+            if let Some(context) = &cx.write.context {
+                earlier.join(&log.named_in(context));
+                earlier.join(&context.saves.intersection(&known));
+            }
             earlier
         });
         self.run_stage(cx, Box::new(work), |merger, _| merger.join())

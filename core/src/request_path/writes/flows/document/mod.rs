@@ -220,7 +220,7 @@ impl Document {
         else {
             unreachable!("only a client's put is merged");
         };
-        let AppliedWrite { issued, seen, parent, requires, shown_early, .. } = applied_write;
+        let AppliedWrite { issued, seen, parent, requires, shown_early, saves, .. } = applied_write;
         if write.earlier.is_some() {
             ctx.counters.merge_duplicates += 1;
             write.details.merge = Some(Box::new(WriteMerge { is_duplicate: true, ..WriteMerge::default() }));
@@ -271,6 +271,15 @@ impl Document {
             let earlier =
                 write.context.as_ref().and_then(|it| it.requires).filter(|_| siblings.has_edit_log());
             *requires = earlier.filter(|dot| known.contains(*dot) && !seen.contains(*dot));
+        }
+        if let Some(context) = write.context.as_ref().filter(|_| siblings.has_edit_log() && parent.is_some())
+        {
+            let last = context.requires.map(DotSet::only).unwrap_or_default();
+            // An edit follows all earlier ones of the actors that it has seen, so one dot of each is enough.
+            *saves = DotSet::union([&context.saves, &last].into_iter())
+                .without(&[issued.dot.actor])
+                .tips()
+                .minus(seen);
         }
     }
 }
