@@ -80,6 +80,7 @@ pub(super) enum Input<'a> {
 }
 
 /// The result of trying to change a draft.
+#[expect(clippy::large_enum_variant, reason = "a box would cost every write an allocation")]
 pub(super) enum Commit<Next> {
     Done(AppliedWrite),
     /// The replica must do this first.
