@@ -184,11 +184,11 @@ impl DotSet {
     }
 
     /// Returns the highest dot of each actor.
-    pub(crate) fn tips(&self) -> DotSet {
+    pub(crate) fn last_of_each_actor(&self) -> DotSet {
         let lasts = self.spans.chunk_by(|one, next| one.actor == next.actor).filter_map(<[Span]>::last);
-        let mut tips = DotSet::new();
-        lasts.for_each(|span| tips.push(Span { after: span.upto - 1, ..*span }));
-        tips
+        let mut dots = DotSet::new();
+        lasts.for_each(|span| dots.push(Span { after: span.upto - 1, ..*span }));
+        dots
     }
 
     /// Returns the number of distinct actors.

@@ -31,7 +31,8 @@ pub const CONTEXT_BYTES_MAX: usize = 64 << 10;
 pub const SPANS_ALERT: usize = 32;
 /// An actor and two varints.
 const SPAN_BYTES_MAX: usize = 8 + 10 + 10;
-/// The tagged blocks share the room of the lineage. The rest of a token has less than 150 bytes.
+/// The lineage and the tagged blocks together have at most `LINEAGE_SPANS_MAX` spans. The rest of a token has less than
+/// 150 bytes.
 const _: () =
     assert!((SPANS_MAX + SEEN_REQUESTS_MAX + LINEAGE_SPANS_MAX) * SPAN_BYTES_MAX + 150 <= CONTEXT_BYTES_MAX);
 /// The format of tokens signed with the key derived from the cluster secret.

@@ -278,7 +278,7 @@ impl Document {
             // An edit follows all earlier ones of the actors that it has seen, so one dot of each is enough.
             *saves = DotSet::union([&context.saves, &last].into_iter())
                 .without(&[issued.dot.actor])
-                .tips()
+                .last_of_each_actor()
                 .minus(seen);
         }
     }
